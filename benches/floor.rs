@@ -249,11 +249,11 @@ impl Floor {
                 left = left.saturating_sub(len);
                 found.push((partition, position, len, next_offset));
             }
-            let patience = until.saturating_duration_since(Instant::now());
-            if found.iter().any(|(_, _, len, _)| *len > 0) || patience.is_zero() {
+            let max_wait = until.saturating_duration_since(Instant::now());
+            if found.iter().any(|(_, _, len, _)| *len > 0) || max_wait.is_zero() {
                 break found;
             }
-            drop(self.appended.wait_timeout_while(self.appends(), patience, |appends| *appends == seen));
+            drop(self.appended.wait_timeout_while(self.appends(), max_wait, |appends| *appends == seen));
         };
         let mut piece = vec![0; 4];
         piece.extend(correlation_id.to_be_bytes());

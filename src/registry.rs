@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::mpsc;
 
-use ottla_service::companion::Surroundings;
+use ottla_service::colocated::ServiceContext;
 use tokio::runtime::{Builder, Runtime};
 
 /// A Schema Registry on a free port, which stops when it is dropped. It has its own thread, so it
@@ -18,10 +18,10 @@ impl TemporaryRegistry {
     /// Starts a registry that keeps its schemas in the topic `_schemas` of these brokers, such as a
     /// [`TemporaryBroker`](crate::broker::TemporaryBroker). Returns when it is ready for clients.
     pub fn start(bootstrap_servers: &str) -> io::Result<TemporaryRegistry> {
-        let starting = (ottla_registry::COMPANION.start)(Surroundings {
+        let starting = (ottla_registry::SERVICE.start)(ServiceContext {
             bootstrap_servers: bootstrap_servers.to_owned(),
             listen: "127.0.0.1:0".to_owned(),
-            ..Surroundings::default()
+            ..ServiceContext::default()
         });
         let (sender, receiver) = mpsc::channel();
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;

@@ -5,20 +5,20 @@
 
 use std::collections::BTreeMap;
 
-use ottla_node::internal::schema_validation::{Attempt, Rule, Rules, Strategy, TopicValidator, Validator, Verdict};
+use ottla_node::internal::schema_validation::{Attempt, Rule, Rules, Strategy, TopicValidator, Validator, SchemaCheck};
 use ottla_serdes::SubjectNameStrategy;
 use ottla_serdes::internal::validation as serdes;
 use ottla_wire::protocol::batch::{BatchError, BatchView};
 
 pub(crate) fn open(settings: &BTreeMap<String, String>, warn: fn(&str)) -> Result<Box<dyn Validator>, String> {
-    Ok(Box::new(ForNode(serdes::Validator::new(settings, warn)?)))
+    Ok(Box::new(BrokerAdapter(serdes::Validator::new(settings, warn)?)))
 }
 
-struct ForNode<T>(T);
+struct BrokerAdapter<T>(T);
 
-impl Validator for ForNode<serdes::Validator> {
+impl Validator for BrokerAdapter<serdes::Validator> {
     fn for_topic(&self, topic: &str, rules: Rules) -> Box<dyn TopicValidator> {
-        Box::new(ForNode(self.0.for_topic(topic, rules.key.map(rule), rules.value.map(rule))))
+        Box::new(BrokerAdapter(self.0.for_topic(topic, rules.key.map(rule), rules.value.map(rule))))
     }
 
     fn lookups(&self) -> (u64, u64) {
@@ -35,15 +35,15 @@ fn rule(Rule { strategy, is_full }: Rule) -> serdes::Rule {
     serdes::Rule { strategy, is_full }
 }
 
-impl TopicValidator for ForNode<serdes::TopicValidator> {
-    fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<Verdict, BatchError> {
+impl TopicValidator for BrokerAdapter<serdes::TopicValidator> {
+    fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<SchemaCheck, BatchError> {
         let &Attempt { arrived, limits, max_errors, is_brief, may_wait } = attempt;
         Ok(match self.0.check(batch, &serdes::Attempt { arrived, limits, max_errors, is_brief, may_wait })? {
-            serdes::Verdict::Valid => Verdict::Valid,
-            serdes::Verdict::Invalid { count, errors } => Verdict::Invalid { count, errors },
-            serdes::Verdict::Pending(lookups) => Verdict::Pending(lookups),
-            serdes::Verdict::Unavailable(reason) => Verdict::Unavailable(reason),
-            serdes::Verdict::TooLong => Verdict::TooLong,
+            serdes::BatchValidity::Valid => SchemaCheck::Valid,
+            serdes::BatchValidity::Invalid { count, errors } => SchemaCheck::Invalid { count, errors },
+            serdes::BatchValidity::Pending(lookups) => SchemaCheck::Pending(lookups),
+            serdes::BatchValidity::Unavailable(reason) => SchemaCheck::Unavailable(reason),
+            serdes::BatchValidity::TooLong => SchemaCheck::TooLong,
         })
     }
 }

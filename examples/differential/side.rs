@@ -17,7 +17,7 @@ use crate::message::Messages;
 use crate::scenario;
 
 /// The time limit for a response. It is so long that only a broker that hangs reaches it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Side<'a> {
     messages: &'a Messages,
@@ -90,7 +90,7 @@ impl<'a> Side<'a> {
         let frame = writer.into_bytes();
         if !self.connections.contains_key(connection) {
             let stream = TcpStream::connect(("localhost", self.port)).map_err(|error| format!("port {}: {error}", self.port))?;
-            stream.set_read_timeout(Some(PATIENCE)).and_then(|()| stream.set_nodelay(true)).map_err(|error| error.to_string())?;
+            stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).and_then(|()| stream.set_nodelay(true)).map_err(|error| error.to_string())?;
             self.connections.insert(connection.to_owned(), Connection { stream, waiting: None });
             if self.needs_login {
                 self.log_in(connection)?;

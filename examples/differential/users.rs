@@ -8,7 +8,7 @@ use crate::scenario::{Request, Step};
 use crate::{Test, has_error, has_no_response, is_question};
 
 /// The errors whose names end in AUTHORIZATION_FAILED.
-const REFUSALS: &[i64] = &[29, 30, 31, 53, 65];
+const AUTHORIZATION_ERRORS: &[i64] = &[29, 30, 31, 53, 65];
 
 impl Test<'_> {
     /// Tries the users with limited permissions. Returns whether the request was executed.
@@ -28,7 +28,7 @@ impl Test<'_> {
             let mut step =
                 Step { connection: format!("{user}@{}", step.connection), place: format!("{} as {user}", step.place), ..step.clone() };
             let answers = self.ask(&step, request, version, now)?;
-            let is_refused = has_error(&answers.0, REFUSALS) || has_error(&answers.1, REFUSALS);
+            let is_refused = has_error(&answers.0, AUTHORIZATION_ERRORS) || has_error(&answers.1, AUTHORIZATION_ERRORS);
             let is_done = !is_refused && !is_question(&request.api);
             if !is_done {
                 step.captures.clear();

@@ -9,12 +9,12 @@ use ottla::connect::plugins;
 use ottla::tools::internal::read_topics_file;
 use ottla::tools::{self, OwnCommand};
 use ottla_connect_start::{internal_topics, mirror_maker};
-use ottla_node::internal::{Companion, check_start, child, serve_command, serve_main, service_command};
+use ottla_node::internal::{ColocatedService, check_start, child, serve_command, serve_main, service_command};
 
 /// The services of `ottla serve --with`, in the order in which they start.
-const COMPANIONS: &[Companion] = &[
-    ottla_registry::COMPANION,
-    Companion {
+const SERVICES: &[ColocatedService] = &[
+    ottla_registry::SERVICE,
+    ColocatedService {
         name: "connect",
         default_port: ottla_connect_rest::DEFAULT_PORT,
         // Its connectors read and write files.
@@ -22,19 +22,19 @@ const COMPANIONS: &[Companion] = &[
         is_in_all: true,
         is_parallel: true,
         java_options: None,
-        start: |surroundings| ottla_connect_start::start_beside(surroundings, plugins()),
+        start: |context| ottla_connect_start::start_colocated(context, plugins()),
     },
-    ottla_sql_server::COMPANION,
+    ottla_sql_server::SERVICE,
     // It comes last, because it shows the others.
-    ottla_console::COMPANION,
+    ottla_console::SERVICE,
 ];
 
 const SERVERS: [OwnCommand; 9] = [
     OwnCommand {
-        command: || serve_command(COMPANIONS),
-        run: |words| serve_main(words, COMPANIONS, schema_validation::open, read_topics_file),
+        command: || serve_command(SERVICES),
+        run: |words| serve_main(words, SERVICES, schema_validation::open, read_topics_file),
     },
-    OwnCommand { command: service_command, run: |words| child::main(&words, COMPANIONS) },
+    OwnCommand { command: service_command, run: |words| child::main(&words, SERVICES) },
     OwnCommand { command: container::command, run: container::main },
     OwnCommand { command: ottla_registry::command, run: ottla_registry::main },
     OwnCommand { command: ottla_connect_cli::command, run: |words| ottla_connect_start::main("ottla connect", words, plugins()) },

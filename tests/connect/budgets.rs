@@ -14,7 +14,7 @@ use test_support::process::Process;
 use test_support::wait::eventually;
 
 use crate::fixture::{Broker, Worker, wait_for_lines};
-use crate::scripted::Stage;
+use crate::scripted::Harness;
 
 fn sink(file: &Path, tasks: usize) -> Value {
     json!({"connector.class": "FileStreamSink", "file": file, "topics": "in", "tasks.max": tasks.to_string()})
@@ -50,7 +50,7 @@ fn tasks_beyond_the_budget_fail_and_leave_room_for_other_connectors() {
 }
 
 #[test]
-fn a_task_that_has_failed_leaves_its_room() {
+fn a_failed_task_frees_its_slot() {
     let broker = Broker::start();
     broker.produce("in", &["a"]);
     let worker = Worker::standalone(&broker, &["worker.tasks.max=3", "errors.restart.enable=false"]);
@@ -98,7 +98,7 @@ fn a_chain_of_routers_cannot_fill_the_memory() {
 
 #[test]
 fn no_error_of_a_sink_repeats_a_password_of_its_config() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     stage.script().judge = Some(Box::new(|_| Err(ConnectError::failed(r"got hunter2/hunter2, or hunter2\/hunter2"))));
     stage.broker.produce("in", &["a"]);
     stage.create(json!({"topics": "in", "pin": "hunter2/hunter2", "errors.restart.enable": "false"}));
@@ -195,7 +195,7 @@ impl OwnWorker {
 
 /// Crashes the worker twice through `end`, and checks that only the faulty connector is blamed.
 #[cfg(target_os = "linux")]
-fn is_set_aside_for(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path, usize)) {
+fn assert_quarantined(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path, usize)) {
     OwnWorker::run_if_asked();
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
     let mut worker = OwnWorker::start(&broker, dir.path(), "2");
@@ -216,20 +216,20 @@ fn is_set_aside_for(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path, 
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_connector_that_aborts_twice_is_set_aside_until_it_is_restarted() {
-    is_set_aside_for("abort", "it aborted", |process, _, _| _ = process.await_end());
+fn a_connector_that_aborts_twice_is_quarantined_until_restarted() {
+    assert_quarantined("abort", "it aborted", |process, _, _| _ = process.await_end());
 }
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_connector_whose_stack_overflows_twice_is_set_aside() {
-    is_set_aside_for("overflow", "it aborted", |process, _, _| _ = process.await_end());
+fn a_connector_whose_stack_overflows_twice_is_quarantined() {
+    assert_quarantined("overflow", "it aborted", |process, _, _| _ = process.await_end());
 }
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_connector_that_fills_the_memory_twice_is_set_aside() {
-    is_set_aside_for("memory", "its memory had just grown", |process, dir, ends| {
+fn a_connector_that_runs_out_of_memory_twice_is_quarantined() {
+    assert_quarantined("memory", "its memory had just grown", |process, dir, ends| {
         let entries = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
         let is_written = |mark: &std::path::PathBuf| mark.metadata().is_ok_and(|file| file.len() > 0);
         let marks = || entries(&dir.join("ottla-marks")).flat_map(|job| entries(&job)).filter(is_written).count();
@@ -239,7 +239,7 @@ fn a_connector_that_fills_the_memory_twice_is_set_aside() {
 }
 
 #[test]
-fn an_end_from_outside_counts_against_no_connector() {
+fn an_external_kill_is_not_blamed_on_a_connector() {
     OwnWorker::run_if_asked();
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
     let mut worker = OwnWorker::start(&broker, dir.path(), "2");

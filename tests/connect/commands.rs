@@ -34,7 +34,7 @@ fn write_pipeline(dir: &Path) {
 }
 
 #[test]
-fn a_worker_needs_no_file_of_its_own_and_keeps_its_connectors() {
+fn a_worker_needs_no_config_file_and_persists_its_connectors() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
     write_pipeline(dir.path());
     let start = |files: &[&str]| {
@@ -72,7 +72,7 @@ fn kafkas_launchers_take_kafkas_command_lines() {
 }
 
 #[test]
-fn what_has_piled_up_follows_the_file_with_which_a_worker_starts() {
+fn the_backlog_is_processed_with_the_startup_config_file() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
     // Config files are applied in order, and validating this one takes a second.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -147,7 +147,7 @@ fn action(worker: &Worker, words: &[&str]) -> Command {
 }
 
 #[test]
-fn the_actions_check_everything_before_they_change_anything() {
+fn subcommands_validate_before_changing_anything() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);
     write_pipeline(&worker.path(""));
@@ -280,7 +280,7 @@ fn a_record_with_two_dead_letters_is_sent_once() {
 }
 
 #[test]
-fn dead_letters_are_not_sent_where_they_would_do_harm() {
+fn unsafe_dead_letter_resends_are_rejected() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);
     with_dead_letters(&broker, &worker, "a", "in", &json!({"topics": "in,retry,compacted"}));

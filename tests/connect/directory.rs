@@ -59,7 +59,7 @@ fn a_worker_that_is_killed_with_an_open_file_loses_and_repeats_nothing() {
 }
 
 #[test]
-fn a_missing_directory_and_a_bad_record_stop_the_task_and_no_field_leaves_the_directory() {
+fn a_missing_directory_or_bad_record_fails_the_task_and_paths_cannot_escape() {
     let (broker, outside) = (Broker::start(), tempfile::tempdir().unwrap());
     let (worker, root) = (Worker::standalone(&broker, &["errors.restart.delay.max.ms=100"]), outside.path().join("root"));
     let by_field = json!({"partitioner.class": "FieldPartitioner", "partition.field.name": "f", "topics.dir": ""});

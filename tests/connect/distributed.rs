@@ -67,7 +67,7 @@ fn wait_for_tasks_on(workers: &[&Worker]) {
 }
 
 #[test]
-fn two_workers_share_the_tasks_and_one_that_stops_hands_them_on_without_a_repeat() {
+fn tasks_are_shared_and_fail_over_without_duplicates() {
     let broker = Broker::start();
     let (mut first, second) = (Worker::distributed(&broker, &[]), Worker::distributed(&broker, &[]));
     let mut sources = Sources::create(&second);
@@ -137,7 +137,7 @@ fn either_worker_takes_every_request() {
 }
 
 #[test]
-fn with_a_delay_the_tasks_of_a_worker_wait_for_it() {
+fn the_rebalance_delay_keeps_tasks_for_a_returning_worker() {
     let (broker, delay) = (Broker::start(), ["scheduled.rebalance.max.delay.ms=600000"]);
     let (first, mut second) = (Worker::distributed(&broker, &delay), Worker::distributed(&broker, &delay));
     let sources = Sources::create(&first);

@@ -61,7 +61,7 @@ fn a_table_is_copied_with_its_types_and_its_new_columns() {
 }
 
 #[test]
-fn a_row_that_does_not_fit_costs_only_itself_and_a_missing_table_costs_nothing() {
+fn only_invalid_rows_are_skipped_and_a_missing_table_loses_nothing() {
     let (broker, worker, database) = start("");
     let bad = [r#"{"n":1.5}"#, r#"{"n":-1}"#, "[]"];
     broker.produce("counts", &[r#"{"n":1}"#, bad[0], r#"{"n":"2"}"#, bad[1], bad[2], r#"{"N":3}"#]);
@@ -78,7 +78,7 @@ fn a_row_that_does_not_fit_costs_only_itself_and_a_missing_table_costs_nothing()
 }
 
 #[test]
-fn debeziums_class_reads_whole_events_and_leaves_the_short_name_to_confluents() {
+fn the_debezium_sink_reads_envelopes_and_the_short_class_name_is_confluents() {
     let (broker, worker, database) = start("CREATE TABLE a_pages (id INTEGER PRIMARY KEY, body TEXT, size AS (length(body)))");
     let event = |op: &str, after: Value| {
         let field = |name: &str, ty: &str| json!({"field": name, "type": ty, "optional": true});
@@ -129,7 +129,7 @@ fn a_source_continues_after_equal_timestamps() {
 }
 
 #[test]
-fn a_source_waits_for_the_end_of_a_time_in_seconds_and_fails_over_microseconds() {
+fn a_source_waits_out_second_timestamps_and_rejects_microseconds() {
     let (broker, worker, database) = start(
         "CREATE TABLE events (id INTEGER, at INTEGER NOT NULL);
          INSERT INTO events VALUES (1, unixepoch() - 9000), (9, unixepoch()), (8, unixepoch() + 9000);",
@@ -173,7 +173,7 @@ fn a_source_and_a_sink_follow_a_file_that_is_replaced() {
 }
 
 #[test]
-fn a_source_fails_over_an_id_that_is_a_text() {
+fn a_source_fails_on_a_text_id_column() {
     let (_broker, worker, _database) = start("CREATE TABLE events (id NOT NULL); INSERT INTO events VALUES ('1')");
     worker.put("in", &config("Source", json!({"mode": "incrementing", "incrementing.column.name": "id"})));
     assert!(worker.wait_for_failure("in").contains("is not an integer"));

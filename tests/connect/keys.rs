@@ -78,7 +78,7 @@ fn with_plugin(plugin: &Value) -> Option<(Config, &'static str)> {
 }
 
 #[test]
-fn each_key_of_an_original_gets_advice_that_works() {
+fn each_java_connector_key_gets_a_working_hint() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);
     let mut followed = 0;

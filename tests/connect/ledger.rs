@@ -10,7 +10,7 @@ use test_support::programs::{ottla, output_of};
 use test_support::wait::eventually;
 
 use crate::fixture::{Broker, Worker};
-use crate::scripted::Stage;
+use crate::scripted::Harness;
 
 /// A row whose field `credit` has the default 100.
 fn row(credit: Value) -> String {
@@ -59,11 +59,11 @@ fn an_entry_is_stored_before_its_offset_and_outlasts_a_kill() {
 }
 
 #[test]
-fn each_stage_that_replaces_a_null_names_the_key_that_keeps_it() {
+fn replacing_a_null_reports_the_config_key_that_prevents_it() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);
     let mut config = vec![("transforms", "t"), ("transforms.t.type", "org.apache.kafka.connect.transforms.ReplaceField$Value")];
-    let cures = [
+    let remedies = [
         ("value.converter.replace.null.with.default", "set value.converter.replace.null.with.default=false in"),
         ("transforms.t.replace.null.with.default", "set replace.null.with.default=false in each transform"),
     ];
@@ -72,7 +72,7 @@ fn each_stage_that_replaces_a_null_names_the_key_that_keeps_it() {
         eventually("the task has this config", || (worker.log().matches("task a-0 is running").count() > step).then_some(()));
         broker.produce("in", &[&row(Value::Null), &row(Value::Null)]);
         wait_for_commit(&worker, 2 * step as i64 + 2);
-        let Some(&(cure, advice)) = cures.get(step) else { break };
+        let Some(&(suggested_fix, advice)) = remedies.get(step) else { break };
         worker.wait_for_status("a", |status| status["connector"]["ledger"][0]["count"] == 2);
         let table = output_of(&mut ottla(&["connect", "ledger", "a", "in", "--url", &worker.url]));
         assert!(table.lines().count() == 2 && table.contains(advice), "{table}");
@@ -86,7 +86,7 @@ fn each_stage_that_replaces_a_null_names_the_key_that_keeps_it() {
         assert_eq!(worker.ask("DELETE", "/connectors/a/ledger?table=other", None), json!({"cleared": 0}));
         assert_eq!(worker.call("DELETE", "/connectors/a/ledger?tables=other", None).0, 400);
         assert!(act(&worker.url, &["ledger", "a", "--clear", "--yes"]).status.success());
-        config.push((cure, "false"));
+        config.push((suggested_fix, "false"));
     }
     assert_eq!(ledger(&worker), Value::Null);
     assert_eq!(output_of(&mut ottla(&["connect", "ledger", "a", "--url", &worker.url, "--output", "json"])).trim(), "[]");
@@ -95,14 +95,14 @@ fn each_stage_that_replaces_a_null_names_the_key_that_keeps_it() {
 }
 
 /// Starts the scripted source, and returns its task's context.
-fn source(stage: &Stage) -> Context {
+fn source(stage: &Harness) -> Context {
     stage.create(json!({"pin": "hunter2-hunter2"}));
     eventually("the task has started", || stage.script().context.take())
 }
 
 #[test]
 fn a_ledger_has_a_limit_and_shows_no_secret() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     let context = source(&stage);
     for table in 0..1003 {
         context.record(&Discrepancy::new("lost", table, "hunter2-hunter2 is gone", "look"), &table);
@@ -121,7 +121,7 @@ fn a_ledger_has_a_limit_and_shows_no_secret() {
 #[test]
 fn a_request_for_a_snapshot_reaches_each_task_until_it_has_ended() {
     for properties in [&[][..], &[("group.id", "g")]] {
-        let stage = Stage::new(properties);
+        let stage = Harness::new(properties);
         let first = source(&stage);
         stage.task("RUNNING");
         let mut command = ottla(&["connect", "snapshot", "c", "good", "bad", "--url", &stage.url]);

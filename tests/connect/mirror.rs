@@ -221,7 +221,7 @@ fn records_that_were_copied_without_syncs_are_compared() {
 }
 
 #[test]
-fn lost_records_and_a_topic_that_was_made_again_are_in_the_status() {
+fn the_status_reports_lost_records_and_recreated_topics() {
     let (a, b) = (Broker::start(), Broker::start());
     let bytes = "org.apache.kafka.connect.converters.ByteArrayConverter";
     let worker = Worker::standalone(&b, &[&format!("key.converter={bytes}"), &format!("value.converter={bytes}")]);
@@ -288,7 +288,7 @@ fn a_flow_that_begins_at_the_end_moves_no_group_past_earlier_copies() {
 
 /// The warnings about `a` give the consumer time to report that `t` has no position yet.
 #[test]
-fn a_topic_that_was_made_again_lets_no_other_be_copied_twice() {
+fn a_recreated_topic_causes_no_duplicates_in_other_topics() {
     const PARTITIONS: i32 = 16;
     let mirror = Mirror::new(&[]);
     let make = |topic: &str| {
@@ -340,7 +340,7 @@ fn a_group_is_not_translated_by_the_syncs_of_another_flow() {
 }
 
 #[test]
-fn a_flow_that_would_feed_itself_is_refused() {
+fn a_replication_loop_is_rejected() {
     let mirror = Mirror::new(&[]);
     produce(&mirror.a, "t", 0..1);
     let same = format!("B.bootstrap.servers={}", mirror.a.address);
@@ -354,7 +354,7 @@ fn a_flow_that_would_feed_itself_is_refused() {
 }
 
 #[test]
-fn it_ends_only_if_all_its_sources_refuse_their_logins() {
+fn mirror_maker_exits_only_if_all_sources_reject_its_credentials() {
     // A's listener has no SASL, so authentication fails.
     let login = "A.security.protocol=SASL_PLAINTEXT\nA.sasl.mechanism=PLAIN\n\
                  A.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"u\" password=\"hunter2\";";
@@ -375,7 +375,7 @@ fn it_ends_only_if_all_its_sources_refuse_their_logins() {
 }
 
 #[test]
-fn a_flow_that_has_stopped_shows_in_its_metrics_and_the_advice_mends_it() {
+fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
     let mirror = Mirror::new(&["metrics.listener=127.0.0.1:0", "B.offset.flush.interval.ms=100"]);
     let (a, source) = (&mirror.a, |name: &str| format!("mirror_mirrorsourceconnector_{name}"));
     let of_t = r#"source="A",target="B",topic="A.t",partition="0""#;
@@ -472,7 +472,7 @@ fn a_group_that_has_left_its_only_checkpoint_counts_as_untranslated() {
 }
 
 #[test]
-fn a_marker_that_is_deleted_after_the_last_copied_record_is_no_loss() {
+fn a_deleted_trailing_transaction_marker_is_not_reported_as_loss() {
     let (a, b) = (Broker::start(), Broker::start());
     let bytes = "org.apache.kafka.connect.converters.ByteArrayConverter";
     let (keys, values) = (format!("key.converter={bytes}"), format!("value.converter={bytes}"));

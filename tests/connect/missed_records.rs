@@ -44,7 +44,7 @@ fn entries(worker: &Worker, name: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_sink_enters_what_retention_has_taken_but_no_gap_of_a_transaction() {
+fn a_sink_reports_retention_loss_but_not_transaction_gaps() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);
     let wait_for_offset = |name: &str, offset: i64| {
@@ -84,7 +84,7 @@ fn a_sink_enters_what_retention_has_taken_but_no_gap_of_a_transaction() {
 }
 
 #[test]
-fn a_dead_letter_outlasts_its_records_age_and_no_size_stops_the_sink() {
+fn old_and_oversized_records_can_be_dead_lettered() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &["value.converter=JsonConverter", "value.converter.schemas.enable=false"]);
     broker.tool(&["topics", "--create", "--topic", "in", "--config", "retention.ms=-1", "--config", "max.message.bytes=3000000"]);
@@ -123,7 +123,7 @@ fn a_dead_letter_outlasts_its_records_age_and_no_size_stops_the_sink() {
 }
 
 #[test]
-fn a_letter_that_is_too_large_has_a_substitute_in_a_narrow_and_compacted_queue() {
+fn an_oversized_dead_letter_gets_a_substitute_in_a_compacted_dlq() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &["value.converter=JsonConverter", "value.converter.schemas.enable=false"]);
     broker.tool(&["topics", "--create", "--topic", "dead", "--config", "max.message.bytes=400", "--config", "cleanup.policy=compact"]);
@@ -137,7 +137,7 @@ fn a_letter_that_is_too_large_has_a_substitute_in_a_narrow_and_compacted_queue()
 }
 
 #[test]
-fn a_sink_makes_its_queue_again_if_that_is_deleted() {
+fn a_sink_recreates_a_deleted_dlq() {
     let broker = Broker::with(&["auto.create.topics.enable=false"]);
     let worker = Worker::standalone(&broker, &["value.converter=JsonConverter", "value.converter.schemas.enable=false"]);
     broker.tool(&["topics", "--create", "--topic", "in"]);
@@ -159,7 +159,7 @@ fn a_sink_makes_its_queue_again_if_that_is_deleted() {
 }
 
 #[test]
-fn a_sink_tells_that_its_topic_was_made_again() {
+fn a_sink_reports_a_recreated_topic() {
     let broker = Broker::with(&["auto.create.topics.enable=false"]);
     let worker = Worker::standalone(&broker, &["consumer.metadata.max.age.ms=200"]);
     broker.tool(&["topics", "--create", "--topic", "in"]);
@@ -176,7 +176,7 @@ fn a_sink_tells_that_its_topic_was_made_again() {
 }
 
 #[test]
-fn a_rebalance_does_not_tell_again_that_a_topic_was_made_again() {
+fn a_recreated_topic_is_not_reported_again_after_a_rebalance() {
     let broker = Broker::with(&["auto.create.topics.enable=false"]);
     let eager = "consumer.partition.assignment.strategy=org.apache.kafka.clients.consumer.RangeAssignor";
     let worker = Worker::standalone(&broker, &["consumer.metadata.max.age.ms=200", eager]);

@@ -7,17 +7,17 @@ use test_support::programs::{ottla, output_of};
 use test_support::wait::eventually;
 
 use crate::fixture::{Broker, Worker, metric};
-use crate::scripted::{Stage, Step, batch};
+use crate::scripted::{Harness, Step, batch};
 
 const LONG_AGO: i64 = 1_000_000_000_000;
 
-fn of_task(stage: &Stage, name: &str) -> Option<f64> {
+fn of_task(stage: &Harness, name: &str) -> Option<f64> {
     metric(&stage.url, &format!(r#"{name}{{connector="c",task="0"}}"#))
 }
 
 #[test]
 fn the_lag_of_a_sink_grows_while_it_is_stuck() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     let wait_for_lag = |lag: f64| eventually("the lag", || of_task(&stage, "sink_task_sink_record_lag_max").filter(|now| *now == lag));
     stage.script().judge = Some(Box::new(|_| Err(ConnectError::retriable("away"))));
     stage.broker.produce("in", &["a"]);
@@ -35,7 +35,7 @@ fn the_lag_of_a_sink_grows_while_it_is_stuck() {
 
 #[test]
 fn a_partition_that_has_only_aborted_records_leaves_no_lag() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     let config = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", &stage.broker.address).flag("transactional.id", "t");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let producer = runtime.block_on(async {
@@ -54,8 +54,8 @@ fn a_partition_that_has_only_aborted_records_leaves_no_lag() {
 }
 
 #[test]
-fn a_source_is_as_far_behind_as_its_last_record_was_old() {
-    let stage = Stage::new(&[]);
+fn source_lag_is_the_age_of_its_last_record() {
+    let stage = Harness::new(&[]);
     let mut old = batch(&["a"], Some(1));
     old.records[0].timestamp = Some(LONG_AGO);
     stage.script().steps.push_back(Step::Batch(old));
@@ -68,7 +68,7 @@ fn a_source_is_as_far_behind_as_its_last_record_was_old() {
 }
 
 #[test]
-fn each_worker_tells_the_progress_of_all_tasks() {
+fn each_worker_reports_the_progress_of_all_tasks() {
     let broker = Broker::start();
     let workers = [(); 2].map(|()| Worker::distributed(&broker, &[]));
     broker.produce("in", &["a"]);

@@ -7,11 +7,11 @@ use serde_json::json;
 use test_support::wait::eventually;
 
 use crate::fixture::{Broker, Worker, metric};
-use crate::scripted::{Stage, Step, batch};
+use crate::scripted::{Harness, Step, batch};
 
 #[test]
-fn a_source_keeps_refused_records_and_repeats_no_others() {
-    let stage = Stage::new(&[]);
+fn a_source_retains_rejected_records_without_duplicating_others() {
+    let stage = Harness::new(&[]);
     stage.broker.tool(&["topics", "--create", "--topic", "narrow", "--partitions", "1"]);
     let mut mixed = batch(&["b"], Some(2));
     for value in ["x", "y", "z"] {
@@ -41,9 +41,9 @@ fn a_source_keeps_refused_records_and_repeats_no_others() {
 }
 
 #[test]
-fn good_records_that_are_refused_beside_a_bad_one_arrive_without_a_restart() {
+fn good_records_in_a_rejected_batch_arrive_without_a_restart() {
     for restarts in ["true", "false"] {
-        let stage = Stage::new(&[("errors.restart.enable", restarts)]);
+        let stage = Harness::new(&[("errors.restart.enable", restarts)]);
         stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "cleanup.policy=compact"]);
         let mut mixed = batch(&["a", "no key", "b"], Some(3));
         for place in [0, 2] {
@@ -59,7 +59,7 @@ fn good_records_that_are_refused_beside_a_bad_one_arrive_without_a_restart() {
 
 #[test]
 fn a_source_that_fails_right_after_a_tolerated_record_restarts_behind_it() {
-    let stage = Stage::new(&[("offset.flush.timeout.ms", "60000")]);
+    let stage = Harness::new(&[("offset.flush.timeout.ms", "60000")]);
     stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "cleanup.policy=compact"]);
     let mut mixed = batch(&["a", "no key", "b"], Some(3));
     for place in [0, 2] {
@@ -111,7 +111,7 @@ fn a_mirror_holds_back_only_the_partitions_that_are_denied() {
 }
 
 #[test]
-fn a_source_that_had_no_right_at_all_goes_on_when_it_gets_one() {
+fn an_unauthorized_source_resumes_once_it_gets_an_acl() {
     let broker = Broker::with(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
@@ -131,7 +131,7 @@ fn a_source_that_had_no_right_at_all_goes_on_when_it_gets_one() {
 }
 
 #[test]
-fn a_source_with_few_records_tells_that_they_wait_for_a_deleted_topic() {
+fn a_low_volume_source_reports_records_blocked_on_a_deleted_topic() {
     let broker = Broker::with(&["auto.create.topics.enable=false"]);
     let worker = Worker::standalone(&broker, &["producer.request.timeout.ms=2000"]);
     broker.tool(&["topics", "--create", "--topic", "out"]);

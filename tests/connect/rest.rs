@@ -13,7 +13,7 @@ fn sink(file: &str) -> Value {
 }
 
 #[test]
-fn a_page_in_a_browser_changes_and_reads_nothing() {
+fn browser_pages_cannot_read_or_change_anything() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &["access.control.allow.origin=https://console.example"]);
     let body = json!({"name": "a", "config": sink("out")});
@@ -27,7 +27,7 @@ fn a_page_in_a_browser_changes_and_reads_nothing() {
 }
 
 #[test]
-fn a_secret_is_never_shown_and_stays_with_its_address() {
+fn a_secret_is_never_shown_or_reused_for_another_address() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);
     let mut config = sink("out");
@@ -125,7 +125,7 @@ fn the_level_of_a_logger_changes_on_all_workers() {
 }
 
 #[test]
-fn a_worker_with_an_older_protocol_does_not_end_the_signing() {
+fn an_older_protocol_worker_does_not_disable_request_signing() {
     let broker = Broker::start();
     let leader = Worker::distributed(&broker, &[]);
     let older = Worker::distributed(&broker, &["connect.protocol=compatible"]);

@@ -18,7 +18,7 @@ use tokio::runtime::Runtime;
 use crate::fixture::{Broker, STRINGS};
 
 /// Decides the result of a `put`. Values are written unless it rejects them or fails.
-pub(crate) type Judge = Box<dyn FnMut(&[String]) -> Result<Vec<Rejection>> + Send>;
+pub(crate) type PutHandler = Box<dyn FnMut(&[String]) -> Result<Vec<Rejection>> + Send>;
 
 pub(crate) enum Step {
     Batch(SourceBatch),
@@ -38,7 +38,7 @@ pub(crate) struct Script {
     pub(crate) started_at: Option<i64>,
     pub(crate) committed: Option<i64>,
     pub(crate) places: Vec<Option<Written>>,
-    pub(crate) judge: Option<Judge>,
+    pub(crate) judge: Option<PutHandler>,
     /// What the sink has written, and what of that it has made durable.
     pub(crate) written: Vec<String>,
     pub(crate) durable: usize,
@@ -155,7 +155,7 @@ impl SinkTask for Scripted {
 }
 
 /// A broker, and a worker with one connector, whose name is `c`.
-pub(crate) struct Stage {
+pub(crate) struct Harness {
     _runtime: Runtime,
     _server: Server,
     scripted: Scripted,
@@ -164,9 +164,9 @@ pub(crate) struct Stage {
     pub(crate) dir: TempDir,
 }
 
-impl Stage {
+impl Harness {
     /// Starts a worker that is distributed if `properties` have a `group.id`.
-    pub(crate) fn new(properties: &[(&str, &str)]) -> Stage {
+    pub(crate) fn new(properties: &[(&str, &str)]) -> Harness {
         let (broker, dir, scripted) = (Broker::start(), tempfile::tempdir().expect("a directory"), Scripted::default());
         let is_standalone = properties.iter().all(|(key, _)| *key != "group.id");
         let offsets = dir.path().join("offsets").display().to_string();
@@ -206,7 +206,7 @@ impl Stage {
             (server, line)
         });
         let url = line.split(' ').find(|word| word.starts_with("http")).expect("an address").to_owned();
-        Stage { _runtime: runtime, _server: server, scripted, url, broker, dir }
+        Harness { _runtime: runtime, _server: server, scripted, url, broker, dir }
     }
 
     pub(crate) fn script(&self) -> MutexGuard<'_, Script> {

@@ -7,26 +7,26 @@ use serde_json::json;
 use test_support::wait::eventually;
 
 use crate::fixture::{Broker, Worker, lines_of, wait_for_lines};
-use crate::scripted::{Judge, Stage};
+use crate::scripted::{PutHandler, Harness};
 
-fn refuses_batches_with_bad() -> Judge {
+fn refuses_batches_with_bad() -> PutHandler {
     Box::new(|values| if values.iter().any(|value| value.starts_with("bad")) { Err(ConnectError::data("no room")) } else { Ok(Vec::new()) })
 }
 
-fn rejects_bad() -> Judge {
+fn rejects_bad() -> PutHandler {
     Box::new(|values| {
         let bad = values.iter().enumerate().filter(|(_, value)| value.starts_with("bad"));
         Ok(bad.map(|(index, _)| Rejection { index, error: ConnectError::data("no room") }).collect())
     })
 }
 
-fn wait_for_commit(stage: &Stage, offset: i64) {
+fn wait_for_commit(stage: &Harness, offset: i64) {
     eventually("the commit", || (stage.offset()["kafka_offset"] == offset).then_some(()));
 }
 
 #[test]
 fn only_the_bad_records_of_a_batch_become_dead_letters() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     stage.script().judge = Some(refuses_batches_with_bad());
     stage.broker.produce("in", &[r#""a""#, r#""bad 1""#, r#""b""#, "{no json", r#""c""#, r#""bad 2""#]);
     stage.create(json!({
@@ -47,7 +47,7 @@ fn only_the_bad_records_of_a_batch_become_dead_letters() {
 
 #[test]
 fn nothing_is_committed_past_a_dead_letter_that_cannot_be_written() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     stage.script().judge = Some(rejects_bad());
     stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "max.message.bytes=10"]);
     stage.broker.produce("in", &["bad", "a"]);
@@ -59,9 +59,9 @@ fn nothing_is_committed_past_a_dead_letter_that_cannot_be_written() {
 }
 
 #[test]
-fn restarts_over_a_dead_letter_that_cannot_be_written_do_not_write_its_neighbours_again_and_again() {
+fn restarts_after_a_dlq_failure_do_not_keep_duplicating_records() {
     for bad in [r#""bad""#, "{no json"] {
-        let stage = Stage::new(&[]);
+        let stage = Harness::new(&[]);
         stage.script().judge = Some(rejects_bad());
         // A compacted topic rejects a dead-letter record without a key. A size limit would be racy:
         // if lifted between a record and its smaller substitute, it would admit the substitute.
@@ -81,9 +81,9 @@ fn restarts_over_a_dead_letter_that_cannot_be_written_do_not_write_its_neighbour
 }
 
 #[test]
-fn restarts_over_a_bad_record_do_not_write_its_neighbours_again_and_again() {
+fn restarts_after_a_bad_record_do_not_keep_duplicating_records() {
     for (judge, before, after) in [(refuses_batches_with_bad(), "a", "a bad b"), (rejects_bad(), "a b", "a b bad b")] {
-        let stage = Stage::new(&[("offset.flush.interval.ms", "600000")]);
+        let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
         stage.script().judge = Some(judge);
         stage.broker.produce("in", &["a", "bad", "b"]);
         stage.create(json!({"topics": "in"}));
@@ -99,7 +99,7 @@ fn restarts_over_a_bad_record_do_not_write_its_neighbours_again_and_again() {
 
 #[test]
 fn a_task_that_fails_commits_its_earlier_puts_only_if_it_has_kept_them() {
-    let stage = Stage::new(&[("offset.flush.interval.ms", "600000"), ("errors.restart.enable", "false")]);
+    let stage = Harness::new(&[("offset.flush.interval.ms", "600000"), ("errors.restart.enable", "false")]);
     stage.script().judge = Some(Box::new(|values| if values[0] == "b" { Err(ConnectError::failed("down")) } else { Ok(Vec::new()) }));
     stage.broker.produce("in", &["a", "b"]);
     stage.create(json!({"topics": "in", "consumer.override.max.poll.records": "1"}));
@@ -113,7 +113,7 @@ fn a_task_that_fails_commits_its_earlier_puts_only_if_it_has_kept_them() {
 
 #[test]
 fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     let refused = Arc::new(OnceLock::new());
     let first = refused.clone();
     let once =
@@ -132,7 +132,7 @@ fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
 
 #[test]
 fn a_sink_that_began_at_the_latest_offset_misses_nothing_of_a_quiet_partition() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     stage.broker.produce("in", &["old"]);
     stage.create(json!({"topics": "in", "consumer.override.auto.offset.reset": "latest"}));
     wait_for_commit(&stage, 1);
@@ -146,7 +146,7 @@ fn a_sink_that_began_at_the_latest_offset_misses_nothing_of_a_quiet_partition() 
 
 #[test]
 fn each_commit_renews_the_offset_of_a_quiet_partition() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     let commits_of_quiet = || {
         let formatter = "org.apache.kafka.tools.consumer.OffsetsMessageFormatter";
         let read =
@@ -167,7 +167,7 @@ fn each_commit_renews_the_offset_of_a_quiet_partition() {
 
 #[test]
 fn a_task_stays_in_its_group_while_it_slowly_looks_for_bad_records() {
-    let stage = Stage::new(&[("consumer.heartbeat.interval.ms", "50"), ("consumer.max.poll.interval.ms", "2000")]);
+    let stage = Harness::new(&[("consumer.heartbeat.interval.ms", "50"), ("consumer.max.poll.interval.ms", "2000")]);
     let mut judge = refuses_batches_with_bad();
     stage.script().judge = Some(Box::new(move |values| {
         std::thread::sleep(std::time::Duration::from_millis(100));
@@ -181,7 +181,7 @@ fn a_task_stays_in_its_group_while_it_slowly_looks_for_bad_records() {
 
 #[test]
 fn a_task_that_is_too_slow_for_its_group_takes_fewer_records_and_misses_none() {
-    let stage = Stage::new(&[("consumer.heartbeat.interval.ms", "50"), ("consumer.max.poll.interval.ms", "2000")]);
+    let stage = Harness::new(&[("consumer.heartbeat.interval.ms", "50"), ("consumer.max.poll.interval.ms", "2000")]);
     // This blocks the task's thread, so that it drops out as it would in a rebalance.
     stage.script().judge = Some(Box::new(|values| {
         values.iter().for_each(|_| std::thread::sleep(std::time::Duration::from_millis(100)));
@@ -197,7 +197,7 @@ fn a_task_that_is_too_slow_for_its_group_takes_fewer_records_and_misses_none() {
 
 #[test]
 fn a_task_stays_in_its_group_while_it_retries() {
-    let stage = Stage::new(&[("consumer.heartbeat.interval.ms", "50")]);
+    let stage = Harness::new(&[("consumer.heartbeat.interval.ms", "50")]);
     stage.script().judge = Some(Box::new(|values| if values[0] == "c" { Err(ConnectError::retriable("away")) } else { Ok(Vec::new()) }));
     stage.broker.produce("in", &["a", "b", "c"]);
     stage.create(json!({
@@ -219,7 +219,7 @@ fn a_task_stays_in_its_group_while_it_retries() {
 
 #[test]
 fn a_pause_commits_and_a_stopped_sink_takes_new_offsets() {
-    let stage = Stage::new(&[("offset.flush.interval.ms", "600000")]);
+    let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
     stage.broker.produce("in", &["a", "b"]);
     stage.create(json!({"topics": "in"}));
     stage.wait_until("both are put", |script| script.written.len() == 2);
@@ -239,7 +239,7 @@ fn a_pause_commits_and_a_stopped_sink_takes_new_offsets() {
 
 #[test]
 fn a_secret_appears_in_neither_a_trace_nor_a_tasks_config() {
-    let stage = Stage::new(&[("config.providers", "d"), ("config.providers.d.class", "DirectoryConfigProvider")]);
+    let stage = Harness::new(&[("config.providers", "d"), ("config.providers.d.class", "DirectoryConfigProvider")]);
     std::fs::write(stage.dir.path().join("pin"), "hunter2").expect("written");
     let reference = format!("${{d:{}:pin}}", stage.dir.path().display());
     stage.script().judge = Some(Box::new(|_| Err(ConnectError::failed("hunter2 is wrong"))));
@@ -251,8 +251,8 @@ fn a_secret_appears_in_neither_a_trace_nor_a_tasks_config() {
 }
 
 #[test]
-fn records_come_again_after_a_commit_that_has_failed() {
-    let stage = Stage::new(&[("errors.restart.enable", "false")]);
+fn records_are_redelivered_after_a_failed_commit() {
+    let stage = Harness::new(&[("errors.restart.enable", "false")]);
     stage.script().failing_commits = 2;
     stage.broker.produce("in", &["a", "b"]);
     stage.create(json!({"topics": "in", "errors.retry.timeout": "-1", "errors.retry.delay.max.ms": "10"}));
@@ -265,7 +265,7 @@ fn records_come_again_after_a_commit_that_has_failed() {
 
 #[test]
 fn a_task_that_retries_can_be_paused_and_skips_nothing() {
-    let stage = Stage::new(&[("errors.restart.enable", "false")]);
+    let stage = Harness::new(&[("errors.restart.enable", "false")]);
     stage.script().judge = Some(Box::new(|_| Err(ConnectError::retriable("away"))));
     stage.broker.produce("in", &["a", "b"]);
     stage.create(json!({"topics": "in", "errors.tolerance": "all"}));
@@ -281,7 +281,7 @@ fn a_task_that_retries_can_be_paused_and_skips_nothing() {
 
 #[test]
 fn a_record_that_fails_the_task_right_after_a_commit_gets_its_dead_letter() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     stage.script().judge = Some(rejects_bad());
     // A compacted topic rejects a dead-letter record without a key, and no substitute is sent.
     stage.broker.tool(&["topics", "--create", "--topic", "dead", "--config", "cleanup.policy=compact"]);
@@ -296,7 +296,7 @@ fn a_record_that_fails_the_task_right_after_a_commit_gets_its_dead_letter() {
 
 #[test]
 fn a_task_that_refuses_every_record_loses_none_without_a_dead_letter_queue() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     stage.script().judge = Some(rejects_bad());
     stage.broker.produce("in", &["bad 1", "bad 2"]);
     stage.broker.produce("other", &["a"]);
@@ -313,8 +313,8 @@ fn a_task_that_refuses_every_record_loses_none_without_a_dead_letter_queue() {
 }
 
 #[test]
-fn a_tombstone_does_not_show_that_a_config_suits_the_values() {
-    let stage = Stage::new(&[]);
+fn a_tombstone_does_not_prove_that_the_value_config_works() {
+    let stage = Harness::new(&[]);
     stage.script().judge = Some(rejects_bad());
     stage.broker.produce("in", &[r#""bad""#, "null"]);
     stage.create(json!({"topics": "in", "value.converter": "Json", "value.converter.schemas.enable": "false", "errors.tolerance": "all"}));
@@ -325,7 +325,7 @@ fn a_tombstone_does_not_show_that_a_config_suits_the_values() {
 }
 
 #[test]
-fn what_piles_up_during_a_pause_follows_the_config_that_was_set_meanwhile() {
+fn the_backlog_of_a_pause_is_processed_with_the_updated_config() {
     let broker = Broker::start();
     let worker = Worker::distributed(&broker, &[]);
     broker.produce("in", &["a"]);

@@ -4,17 +4,17 @@ use ottla::connect::{ConnectError, Written};
 use serde_json::json;
 use test_support::wait::eventually;
 
-use crate::scripted::{Stage, Step, batch};
+use crate::scripted::{Harness, Step, batch};
 
 const EXACTLY_ONCE: [(&str, &str); 2] = [("group.id", "g"), ("exactly.once.source.support", "enabled")];
 
-fn play(stage: &Stage, batches: &[(&[&str], Option<i64>)]) {
+fn play(stage: &Harness, batches: &[(&[&str], Option<i64>)]) {
     stage.script().steps.extend(batches.iter().map(|(values, position)| Step::Batch(batch(values, *position))));
 }
 
 #[test]
-fn a_panic_fails_the_task_which_continues_after_what_has_arrived() {
-    let stage = Stage::new(&[("offset.flush.interval.ms", "600000")]);
+fn a_panicked_task_resumes_after_the_delivered_records() {
+    let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
     play(&stage, &[(&["a", "b"], Some(2))]);
     stage.script().steps.push_back(Step::Panic);
     stage.create(json!({"topic.creation.default.partitions": "3", "topic.creation.default.replication.factor": "1"}));
@@ -26,8 +26,8 @@ fn a_panic_fails_the_task_which_continues_after_what_has_arrived() {
 }
 
 #[test]
-fn only_the_place_where_a_source_begins_is_stored_at_once() {
-    let stage = Stage::new(&[("offset.flush.interval.ms", "600000")]);
+fn only_the_initial_source_offset_is_stored_immediately() {
+    let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
     play(&stage, &[(&["definition"], None), (&[], Some(1)), (&[], Some(2)), (&["a"], Some(3)), (&[], Some(4)), (&["b"], Some(5))]);
     stage.create(json!({}));
     assert_eq!(stage.broker.consume("out", 3), ["definition", "a", "b"]);
@@ -36,7 +36,7 @@ fn only_the_place_where_a_source_begins_is_stored_at_once() {
 
 #[test]
 fn no_offset_is_stored_past_a_record_that_the_broker_refuses() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "max.message.bytes=500"]);
     let large = "x".repeat(1000);
     play(&stage, &[(&["a"], Some(1)), (&[&large], Some(2)), (&["b"], Some(3))]);
@@ -52,8 +52,8 @@ fn no_offset_is_stored_past_a_record_that_the_broker_refuses() {
 }
 
 #[test]
-fn tolerance_skips_no_record_for_a_mistake_in_a_config() {
-    let stage = Stage::new(&[("errors.restart.enable", "false")]);
+fn error_tolerance_does_not_skip_records_on_config_errors() {
+    let stage = Harness::new(&[("errors.restart.enable", "false")]);
     play(&stage, &[(&["a"], Some(1))]);
     stage.create(json!({
         "errors.tolerance": "all", "transforms": "r", "transforms.r.type": "RegexRouter", "transforms.r.regex": "out",
@@ -62,7 +62,7 @@ fn tolerance_skips_no_record_for_a_mistake_in_a_config() {
     assert!(stage.trace().contains("Topic name is invalid: 'my topic'"));
     assert!(stage.offset().is_null());
 
-    let stage = Stage::new(&[("errors.restart.enable", "false")]);
+    let stage = Harness::new(&[("errors.restart.enable", "false")]);
     stage.broker.tool(&[
         "topics",
         "--create",
@@ -84,8 +84,8 @@ fn tolerance_skips_no_record_for_a_mistake_in_a_config() {
 }
 
 #[test]
-fn a_task_that_hangs_is_given_up() {
-    let stage = Stage::new(&[("task.shutdown.graceful.timeout.ms", "100")]);
+fn a_hung_task_is_abandoned() {
+    let stage = Harness::new(&[("task.shutdown.graceful.timeout.ms", "100")]);
     stage.script().steps.push_back(Step::Hang);
     stage.create(json!({}));
     stage.wait_until("it hangs", |script| script.steps.is_empty());
@@ -96,7 +96,7 @@ fn a_task_that_hangs_is_given_up() {
 
 #[test]
 fn a_transaction_ends_only_where_offsets_cover_its_records() {
-    let stage = Stage::new(&EXACTLY_ONCE);
+    let stage = Harness::new(&EXACTLY_ONCE);
     play(&stage, &[(&["a"], None), (&["b"], Some(2)), (&["lost"], None), (&[], None)]);
     stage.script().steps.push_back(Step::Panic);
     play(&stage, &[(&["c"], Some(3))]);
@@ -110,7 +110,7 @@ fn a_transaction_ends_only_where_offsets_cover_its_records() {
 
 #[test]
 fn a_transaction_with_a_bad_record_is_not_tried_again() {
-    let stage = Stage::new(&[EXACTLY_ONCE[0], EXACTLY_ONCE[1], ("offset.flush.timeout.ms", "600000")]);
+    let stage = Harness::new(&[EXACTLY_ONCE[0], EXACTLY_ONCE[1], ("offset.flush.timeout.ms", "600000")]);
     stage.broker.tool(&["topics", "--create", "--topic", "out", "--config", "max.message.bytes=500"]);
     play(&stage, &[(&[&"x".repeat(1000)], Some(1))]);
     stage.create(json!({}));
@@ -120,7 +120,7 @@ fn a_transaction_with_a_bad_record_is_not_tried_again() {
 
 #[test]
 fn a_connector_ends_its_transactions_and_may_have_its_own_topic_of_offsets() {
-    let stage = Stage::new(&EXACTLY_ONCE);
+    let stage = Harness::new(&EXACTLY_ONCE);
     let mut last = batch(&["b"], Some(2));
     last.ends_transaction = true;
     stage.script().steps.extend([Step::Batch(batch(&["a"], Some(1))), Step::Batch(last), Step::Batch(batch(&["open"], Some(3)))]);
@@ -136,9 +136,9 @@ fn a_connector_ends_its_transactions_and_may_have_its_own_topic_of_offsets() {
 }
 
 #[test]
-fn the_workers_topic_gets_the_offsets_that_a_failing_task_stores_in_its_own() {
+fn a_failing_tasks_offsets_are_copied_to_the_worker_offsets_topic() {
     for support in ["enabled", "disabled"] {
-        let stage = Stage::new(&[("group.id", "g"), ("exactly.once.source.support", support), ("offset.flush.interval.ms", "600000")]);
+        let stage = Harness::new(&[("group.id", "g"), ("exactly.once.source.support", support), ("offset.flush.interval.ms", "600000")]);
         play(&stage, &[(&["a"], Some(1))]);
         stage.script().steps.push_back(Step::Panic);
         stage.create(json!({"transaction.boundary": "interval", "offsets.storage.topic": "own"}));
@@ -149,7 +149,7 @@ fn the_workers_topic_gets_the_offsets_that_a_failing_task_stores_in_its_own() {
 
 #[test]
 fn another_address_of_the_same_cluster_writes_no_offset_outside_a_transaction() {
-    let stage = Stage::new(&EXACTLY_ONCE);
+    let stage = Harness::new(&EXACTLY_ONCE);
     play(&stage, &[(&["a"], Some(1)), (&["b"], Some(2))]);
     stage.create(json!({"producer.override.bootstrap.servers": stage.broker.address.replace("127.0.0.1", "localhost")}));
     stage.wait_until("the last commit", |script| script.committed == Some(2));
@@ -158,7 +158,7 @@ fn another_address_of_the_same_cluster_writes_no_offset_outside_a_transaction() 
 
 #[test]
 fn a_fenced_task_that_is_still_the_owner_continues_without_duplicates() {
-    let stage = Stage::new(&EXACTLY_ONCE);
+    let stage = Harness::new(&EXACTLY_ONCE);
     play(&stage, &[(&["a"], Some(1))]);
     stage.create(json!({"transaction.boundary": "interval", "transaction.boundary.interval.ms": "10"}));
     stage.wait_until("the first commit", |script| script.committed == Some(1));
@@ -172,7 +172,7 @@ fn a_fenced_task_that_is_still_the_owner_continues_without_duplicates() {
 
 #[test]
 fn a_poll_is_repeated_whatever_the_retry_timeout_says() {
-    let stage = Stage::new(&[]);
+    let stage = Harness::new(&[]);
     stage.script().steps.extend([(); 3].map(|()| Step::Fail(ConnectError::retriable("away"))));
     play(&stage, &[(&["a"], Some(1))]);
     stage.create(json!({"errors.retry.timeout": "0", "errors.retry.delay.max.ms": "10"}));
@@ -183,7 +183,7 @@ fn a_poll_is_repeated_whatever_the_retry_timeout_says() {
 #[test]
 fn tasks_restart_with_their_connector_if_a_secret_has_changed() {
     for mode in [&[][..], &[("group.id", "g")]] {
-        let stage = Stage::new(&[&[("config.providers", "d"), ("config.providers.d.class", "DirectoryConfigProvider")], mode].concat());
+        let stage = Harness::new(&[&[("config.providers", "d"), ("config.providers.d.class", "DirectoryConfigProvider")], mode].concat());
         let keep = |name: &str, text: &str| std::fs::write(stage.dir.path().join(name), text).expect("written");
         let reference = |name: &str| format!("${{d:{}:{name}}}", stage.dir.path().display());
         keep("pin", "first");
@@ -206,8 +206,8 @@ fn tasks_restart_with_their_connector_if_a_secret_has_changed() {
 }
 
 #[test]
-fn the_offsets_of_a_transaction_stay_in_one_partition_whatever_partitions_the_records() {
-    let stage = Stage::new(&EXACTLY_ONCE);
+fn transactional_offsets_stay_in_one_partition_with_any_partitioner() {
+    let stage = Harness::new(&EXACTLY_ONCE);
     play(&stage, &[(&[], Some(1)), (&[], Some(2)), (&[], Some(3))]);
     stage.create(json!({"producer.override.partitioner.class": "org.apache.kafka.clients.producer.RoundRobinPartitioner"}));
     stage.wait_until("the last commit", |script| script.committed == Some(3));

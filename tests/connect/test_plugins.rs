@@ -33,7 +33,7 @@ fn numbers(out: &Path, stage: &str) -> Vec<u64> {
 }
 
 #[test]
-fn a_worker_lacks_them_by_default() {
+fn test_connectors_are_disabled_by_default() {
     let broker = Broker::start();
     assert!(!Worker::standalone(&broker, &[]).get("/connector-plugins").to_string().contains("connect.tools"));
 }

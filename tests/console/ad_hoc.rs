@@ -11,20 +11,20 @@ const WAITING: &str = "waiting for other queries to end";
 const NUMBERS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)";
 
 /// All events of a query together.
-struct Answer {
+struct QueryResult {
     rows: Value,
     warnings: String,
     last: Value,
 }
 
-fn run(browser: &Browser, sql: &str) -> Answer {
+fn run(browser: &Browser, sql: &str) -> QueryResult {
     let reply = browser.post("sql/query", &json!({"sql": sql}));
     let all = |name: &str| reply.events().iter().flat_map(|event| event[name].as_array().cloned().unwrap_or_default()).collect::<Value>();
-    Answer { rows: all("rows"), warnings: all("warnings").to_string(), last: reply.json() }
+    QueryResult { rows: all("rows"), warnings: all("warnings").to_string(), last: reply.json() }
 }
 
 #[track_caller]
-fn expect(browser: &Browser, sql: &str, origin: &str, rows: Value) -> Answer {
+fn expect(browser: &Browser, sql: &str, origin: &str, rows: Value) -> QueryResult {
     let answer = run(browser, sql);
     assert_eq!((&answer.last["origin"], &answer.last["isLast"], &answer.rows), (&json!(origin), &json!(true), &rows), "{}", answer.last);
     answer
@@ -45,7 +45,7 @@ fn with_orders(services: &str) -> (Process, Browser) {
 }
 
 #[test]
-fn the_topics_answer_without_a_server_also_if_the_console_is_read_only() {
+fn queries_work_without_a_server_even_in_read_only_mode() {
     let (serve, owner) = with_orders("ui");
     let console = Process::start(&mut ottla(&["ui", "--port", "0", "--read-only", "--bootstrap-server", &serve.broker()]));
     let browser = Browser::open(&console, None);
@@ -76,7 +76,7 @@ fn the_topics_answer_without_a_server_also_if_the_console_is_read_only() {
 }
 
 #[test]
-fn a_server_answers_for_its_own_sources_and_the_topics_for_the_rest() {
+fn queries_use_the_server_for_its_sources_and_topics_otherwise() {
     let (serve, browser) = with_orders("all");
     expect(&browser, README, "topics", json!([["2", "40"]]));
     browser.change(
@@ -103,7 +103,7 @@ fn a_server_answers_for_its_own_sources_and_the_topics_for_the_rest() {
 }
 
 #[test]
-fn values_keep_their_digits_and_a_result_says_what_it_lacks() {
+fn results_keep_precision_and_report_omissions() {
     let (_serve, browser) = with_orders("ui");
     let odd = format!(r#"{{"n": 9223372036854775807, "list": [9007199254740993], "note": {}}}"#, json!(MARKUP));
     produce(&browser, "odd", &[&odd]);
@@ -165,7 +165,7 @@ fn a_query_cannot_see_or_guess_the_secrets_of_services() {
 }
 
 #[test]
-fn queries_take_turns_and_a_closed_page_gives_its_turn_back() {
+fn queries_queue_and_a_closed_page_releases_its_permit() {
     let (_serve, browser) = with_orders("ui");
     let endless = json!({"sql": format!("{NUMBERS} SELECT COUNT(*) FROM n a, n b, n c, n d, n e")});
     let mut running = [(); 2].map(|()| browser.follow("sql/query", &endless));

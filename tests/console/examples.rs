@@ -68,15 +68,15 @@ pub(crate) fn guarded() -> impl Iterator<Item = (&'static Route, Value)> {
     ROUTES.iter().filter(|route| route.kind() != Kind::Entry).map(|route| (route, example(route)))
 }
 
-pub(crate) struct Stage {
+pub(crate) struct Harness {
     pub(crate) serve: Process,
     pub(crate) ksql: Ksql,
     /// A session with full permissions on the broker's co-located console.
     pub(crate) owner: Browser,
 }
 
-impl Stage {
-    pub(crate) fn start() -> Stage {
+impl Harness {
+    pub(crate) fn start() -> Harness {
         let acls = [
             "--override",
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -88,7 +88,7 @@ impl Stage {
         fill(&owner);
         serve.tool(&["consumer-groups", "--reset-offsets", "--group", MARKUP, "--topic", "orders", "--to-earliest", "--execute"]);
         serve.transaction("open", "doomed", "open", None);
-        Stage { serve, ksql: Ksql::start(false), owner }
+        Harness { serve, ksql: Ksql::start(false), owner }
     }
 
     /// Starts `ottla ui` for this cluster and its services.

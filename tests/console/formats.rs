@@ -45,7 +45,7 @@ fn each_format_is_written_shown_and_searched() {
 }
 
 #[test]
-fn files_have_decoded_records_and_no_formulas() {
+fn exports_are_decoded_and_have_no_spreadsheet_formulas() {
     let (_serve, browser) = start();
     browser.change("subject/register", record_schema(json!([{"name": "n", "type": "long"}])));
     let produce = |key: &str, text: &str, format: &str| {
@@ -80,7 +80,7 @@ fn files_have_decoded_records_and_no_formulas() {
 }
 
 #[test]
-fn a_records_page_has_its_whole_headers_and_the_live_view_a_whole_burst() {
+fn record_headers_and_live_bursts_are_not_truncated() {
     let (_serve, browser) = start();
     let mut views = [json!({}), json!({"text": "v"})].map(|filter| {
         let mut events = browser.follow("records/scan", &json!({"topic": "typed", "from": "live", "filter": filter}));

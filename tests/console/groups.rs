@@ -7,18 +7,18 @@ use test_support::wait::eventually;
 use crate::fixture::{Browser, Process};
 
 /// Creates a topic with three records, and a group of its name that has read none.
-fn behind(serve: &Process, browser: &Browser, name: &str) {
+fn create_lagging_group(serve: &Process, browser: &Browser, name: &str) {
     browser.change("topic/create", json!({"topic": name, "partitions": 1}));
     browser.change("records/import", json!({"topic": name, "lines": "{\"value\":\"v\"}\n".repeat(3)}));
     serve.tool(&["consumer-groups", "--reset-offsets", "--group", name, "--topic", name, "--to-earliest", "--execute"]);
 }
 
 #[test]
-fn a_group_whose_records_have_expired_costs_no_other_its_lag_in_seconds() {
+fn expired_records_of_one_group_do_not_hide_the_time_lag_of_others() {
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
-    behind(&serve, &browser, "expired");
-    behind(&serve, &browser, "late");
+    create_lagging_group(&serve, &browser, "expired");
+    create_lagging_group(&serve, &browser, "late");
     browser.change("topic/truncate", json!({"topic": "expired"}));
     eventually("its age is known", || browser.ask("groups", json!({"search": "late"}))["rows"][0]["lagSeconds"].as_f64());
 }
@@ -27,7 +27,7 @@ fn a_group_whose_records_have_expired_costs_no_other_its_lag_in_seconds() {
 fn a_first_visit_does_not_say_that_no_group_is_stalled() {
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
-    behind(&serve, &browser, "stuck");
+    create_lagging_group(&serve, &browser, "stuck");
     let mut consumer =
         ottla(&["console-consumer", "--group", "stuck", "--topic", "stuck", "--command-property", "enable.auto.commit=false"]);
     let member = Process::start(consumer.args(["--bootstrap-server", &serve.broker()]));
@@ -40,7 +40,7 @@ fn a_first_visit_does_not_say_that_no_group_is_stalled() {
 fn a_group_has_the_same_status_as_in_ottla_lag() {
     let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
     let browser = Browser::open(&serve, None);
-    behind(&serve, &browser, "g");
+    create_lagging_group(&serve, &browser, "g");
     serve.tool(&["groups", "reset", "g", "--to-latest", "--execute", "--quiet"]);
     serve.transaction("aborted", "g", "x", Some(false));
     let group = || browser.post("group", &json!({"group": "g"})).json();

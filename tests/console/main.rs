@@ -6,7 +6,7 @@ mod examples;
 mod fixture;
 mod formats;
 mod groups;
-mod kept;
+mod internal_topics;
 mod pages;
 mod parsers;
 mod previews;

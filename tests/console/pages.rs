@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::examples::{MARKUP, SECRET, Stage, admin_file, guarded, password_in, record_schema};
+use crate::examples::{MARKUP, SECRET, Harness, admin_file, guarded, password_in, record_schema};
 use crate::fixture::{Browser, Process, closed_address};
 
 fn names(list: &Value) -> Vec<&str> {
@@ -15,7 +15,7 @@ fn names(list: &Value) -> Vec<&str> {
 
 #[test]
 fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
-    let stage = Stage::start();
+    let stage = Harness::start();
     let (_console, browser) = stage.console(&[]);
     browser.change("records/import", json!({"topic": "orders", "lines": "{\"value\":\"v\"}\n".repeat(9)}));
     let complete = |route: &str, request: Value| {
@@ -80,7 +80,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
 
 #[test]
 fn the_command_of_a_change_runs_in_a_shell() {
-    let stage = Stage::start();
+    let stage = Harness::start();
     let (_console, browser) = stage.console(&["--allow-connectors"]);
     // These commands read a file of the user's, ask for a password, or need a real SQL server.
     let need_more = ["records/import", "user/set", "subject/register", "sql/execute"];
@@ -134,7 +134,7 @@ fn everyday_changes_show_the_short_commands() {
 }
 
 #[test]
-fn the_renewals_do_not_repeat_what_the_cluster_has_denied() {
+fn refreshes_do_not_repeat_denied_requests() {
     let serve = Process::serve(&["--secure", "--data", "data", "--with", "ui"]);
     serve.address("ui");
     let file = admin_file(serve.folder.path()).expect("the administrator's file");
@@ -186,7 +186,7 @@ fn a_change_of_one_password_warns_that_the_other_still_logs_in() {
 
 #[test]
 fn a_restart_of_a_stopped_connector_warns_that_it_stays_so() {
-    let stage = Stage::start();
+    let stage = Harness::start();
     let browser = &stage.owner;
     browser.change("connector/control", json!({"connector": "sink", "action": "stop"}));
     for (route, request) in [
@@ -200,7 +200,7 @@ fn a_restart_of_a_stopped_connector_warns_that_it_stays_so() {
 }
 
 #[test]
-fn a_running_connector_whose_server_is_away_is_not_called_healthy() {
+fn a_running_connector_whose_server_is_down_is_not_healthy() {
     let serve = Process::serve(&["--ephemeral", "--with", "all", "--override", "ui.allow.connectors=true"]);
     let browser = Browser::open(&serve, None);
     browser.change("topic/create", json!({"topic": "events"}));

@@ -33,7 +33,7 @@ proptest! {
     }
 
     #[test]
-    fn any_name_and_any_text_are_compared_as_they_are(name in r#"[a-z0-9"\\()\[\]|$é]{1,8}"#, text in r#"[a-z0-9 "\\()|.\n\u{202e}]{0,8}"#) {
+    fn filter_names_and_values_are_compared_literally(name in r#"[a-z0-9"\\()\[\]|$é]{1,8}"#, text in r#"[a-z0-9 "\\()|.\n\u{202e}]{0,8}"#) {
         let (record, quoted) = (json!({"in": {name.as_str(): text}}), Value::from(text.as_str()).to_string());
         let path = format!("in.{name}");
         prop_assert_eq!(compares(&path, "==", &quoted, &record), Ok(true));
@@ -84,7 +84,7 @@ fn a_path_may_end_with_a_name_that_has_dots() {
 }
 
 #[test]
-fn the_other_records_of_services_lose_their_secrets_and_a_users_stay() {
+fn service_records_are_redacted_and_user_records_are_not() {
     let (commands, url) = ("_confluent-ksql-a__command_topic", format!("jdbc:x://ann:{SECRET}@db/shop"));
     for (topic, key, value) in [
         ("any", "session-key".to_owned(), json!({"key": SECRET, "algorithm": "HmacSHA256", "creation-timestamp": 1})),

@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::examples::{Stage, guarded};
+use crate::examples::{Harness, guarded};
 use crate::fixture::{Browser, Process, closed_address};
 
 /// Sends a request directly to the registry.
-fn tell_registry(serve: &Process, line: &str, body: Value) {
+fn call_registry(serve: &Process, line: &str, body: Value) {
     let (url, body, mut answer) = (serve.address("schema-registry"), body.to_string(), String::new());
     let host = url.trim_start_matches("http://").trim_end_matches('/');
     let mut stream = TcpStream::connect(host).expect("the registry listens");
@@ -30,8 +30,8 @@ fn a_script_deletes_no_topic_that_its_preview_cannot_name() {
     let preview = |sql: String| browser.post("sql/execute", &json!({"sql": sql, "preview": true}));
     browser.change("sql/execute", json!({"sql": create("junk")}));
     assert_eq!(preview(format!("DROP STREAM s; {} DROP STREAM s DELETE TOPIC;", create("orders"))).problem(), "invalid");
-    let anew = preview(format!("DROP STREAM s DELETE TOPIC; {}", create("orders"))).json();
-    assert!(anew["warnings"][0].to_string().contains("which is 'junk'"), "{anew}");
+    let recreated = preview(format!("DROP STREAM s DELETE TOPIC; {}", create("orders"))).json();
+    assert!(recreated["warnings"][0].to_string().contains("which is 'junk'"), "{recreated}");
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn what_a_schema_wants_encrypted_is_not_written_in_the_clear() {
     for (topic, is_disabled, problem) in [("ENCRYPT", false, "unsupported"), ("CEL", false, "unsupported"), ("ENCRYPT_PAYLOAD", true, "")] {
         let rule = json!({"name": "r", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": topic, "disabled": is_disabled});
         let schema = json!({"schema": r#""string""#, "ruleSet": {"domainRules": [rule]}});
-        tell_registry(&serve, &format!("POST /subjects/{topic}-value/versions"), schema);
+        call_registry(&serve, &format!("POST /subjects/{topic}-value/versions"), schema);
         browser.change("topic/create", json!({"topic": topic}));
         let record = json!({"topic": topic, "value": {"text": r#""123""#, "as": "schema"}, "preview": true});
         assert_eq!(browser.post("records/produce", &record).problem(), problem);
@@ -53,7 +53,7 @@ fn a_subject_is_not_changed_by_its_alias() {
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
     browser.change("subject/register", json!({"subject": "real", "type": "AVRO", "text": r#""int""#}));
-    tell_registry(&serve, "PUT /config/nick", json!({"alias": "real"}));
+    call_registry(&serve, "PUT /config/nick", json!({"alias": "real"}));
     let deletion = browser.post("subject/delete", &json!({"subject": "nick", "preview": true}));
     let level = browser.post("subject/level", &json!({"subject": "nick", "level": "FULL", "preview": true}));
     for reply in [deletion, level] {
@@ -89,7 +89,7 @@ fn an_acl_that_would_match_nothing_gets_a_warning() {
 
 #[test]
 fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
-    let stage = Stage::start();
+    let stage = Harness::start();
     let ((_console, browser), before) = (stage.console(&["--allow-connectors"]), stage.state());
     for (route, mut request) in guarded().filter(|(route, _)| route.kind() == Kind::Change) {
         let topics: &[&str] = match route.name {
@@ -143,7 +143,7 @@ fn a_preview_does_not_outlive_its_topic() {
 }
 
 #[test]
-fn a_preview_names_who_depends_on_the_topic_or_says_that_it_cannot() {
+fn a_preview_lists_dependents_or_warns_that_it_cannot() {
     let serve = Process::serve(&["--ephemeral", "--with", "all", "--override", "ui.allow.connectors=true"]);
     let browser = Browser::open(&serve, None);
     let sql = "CREATE STREAM raw (v STRING) WITH (kafka_topic='lines', partitions=1, value_format='KAFKA'); \

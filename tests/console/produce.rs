@@ -30,7 +30,7 @@ fn partitions_of(browser: &Browser, topic: &str, key: &str) -> Vec<Value> {
 }
 
 #[test]
-fn each_way_to_write_follows_the_key_and_a_new_key_follows_the_others() {
+fn existing_keys_keep_their_partition_and_new_keys_use_the_same_partitioner() {
     let (_serve, browser) = start("t", 6);
     fill(&browser, "t", (0..10).map(|at| (format!("user-{at}"), BY_CRC32[at])));
     browser.change("topic/create", json!({"topic": "other", "partitions": 1}));
@@ -52,7 +52,7 @@ fn each_way_to_write_follows_the_key_and_a_new_key_follows_the_others() {
 }
 
 #[test]
-fn of_a_key_in_two_partitions_the_newest_record_decides() {
+fn a_key_in_two_partitions_follows_its_newest_record() {
     let (_serve, browser) = start("t", 3);
     let line = |partition, time, value| format!("{}\n", json!({"key": "k", "value": value, "partition": partition, "timestamp": time}));
     let lines = line(0, 4_000_000_002_i64, "newer") + &line(2, 4_000_000_001, "older");
@@ -70,7 +70,7 @@ fn of_a_key_in_two_partitions_the_newest_record_decides() {
 }
 
 #[test]
-fn another_schema_changes_no_bytes_and_no_number_in_silence() {
+fn re_encoding_never_silently_changes_bytes_or_numbers() {
     let (_serve, browser) = start("typed", 1);
     let avro = |bytes: &str, number: Value| {
         json!({"type": "record", "name": "R", "fields": [{"name": "b", "type": bytes}, {"name": "my_n", "type": number}]}).to_string()
@@ -104,7 +104,7 @@ fn another_schema_changes_no_bytes_and_no_number_in_silence() {
 }
 
 #[test]
-fn a_possible_group_and_an_unknown_field_of_protobuf_are_named() {
+fn protobuf_groups_and_unknown_fields_cause_warnings() {
     let (_serve, browser) = start("t", 1);
     let text = "message M { optional .M.Item item = 1; message Item {} }";
     browser.change("subject/register", json!({"subject": "t-value", "type": "PROTOBUF", "text": text}));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::examples::{Stage, record_schema};
+use crate::examples::{Harness, record_schema};
 use crate::fixture::{Browser, Process, block_on};
 
 fn start(topic: &str, partitions: i32) -> (Process, Browser) {
@@ -30,7 +30,7 @@ fn field(records: &[Value], name: &str) -> Vec<String> {
 }
 
 #[test]
-fn scans_that_go_on_neither_skip_nor_repeat_a_record() {
+fn resumed_scans_neither_skip_nor_repeat_records() {
     const COUNT: i64 = 3000;
     const FIRST_MS: i64 = 1_600_000_000_000;
     let (serve, browser) = start("t", 5);
@@ -86,13 +86,13 @@ fn aborted_and_open_records_are_marked_and_are_in_no_table_or_file() {
     for (id, value, commits) in [("a", "1", Some(true)), ("a", "2", Some(false)), ("b", "3", None), ("a", "4", Some(false))] {
         serve.transaction(id, "t", value, commits);
     }
-    let fates = || field(&scan(&browser, &json!({"topic": "t", "from": "oldest"})).0, "transaction");
-    eventually("the last marker is there", || (fates() == ["committed", "aborted", "open", "aborted"]).then_some(()));
+    let outcomes = || field(&scan(&browser, &json!({"topic": "t", "from": "oldest"})).0, "transaction");
+    eventually("the last marker is there", || (outcomes() == ["committed", "aborted", "open", "aborted"]).then_some(()));
     let open = browser.ask("transactions", json!({}))["rows"][0].clone();
     assert_eq!((&open["id"], &open["partitions"][0]["start"], &open["partitions"][0]["heldBack"]), (&json!("b"), &json!("4"), &json!("3")));
     assert_eq!(browser.post("transaction/abort", &json!({"topic": "t", "partition": 0, "start": "4", "confirm": "t"})).problem(), "failed");
     browser.change("transaction/abort", json!({"id": "b"}));
-    eventually("it is aborted", || (fates()[2] == "aborted").then_some(()));
+    eventually("it is aborted", || (outcomes()[2] == "aborted").then_some(()));
     assert_eq!(field(&scan(&browser, &json!({"topic": "t"})).0, "transaction"), ["aborted", "aborted", "aborted", "committed"]);
     assert_eq!(browser.ask("records/table", json!({"topic": "t"}))["records"][0]["value"]["text"], "1");
     assert_eq!(browser.post("records/export", &json!({"topic": "t"})).body.lines().count(), 1);
@@ -179,7 +179,7 @@ fn a_group_that_waits_at_a_marker_has_the_age_of_the_next_record() {
 }
 
 #[test]
-fn a_reset_keeps_to_its_preview_in_both_directions_but_not_below_the_log() {
+fn a_reset_uses_the_previewed_offsets_clamped_to_the_log_start() {
     let (serve, browser) = start("t", 1);
     let move_group = |to: &str| serve.tool(&["consumer-groups", "--reset-offsets", "--group", "g", "--topic", "t", to, "--execute"]);
     let reset = || {
@@ -197,7 +197,7 @@ fn a_reset_keeps_to_its_preview_in_both_directions_but_not_below_the_log() {
 
 #[test]
 fn a_dead_letter_that_arrives_after_the_preview_stays() {
-    let stage = Stage::start();
+    let stage = Harness::start();
     let browser = &stage.owner;
     let preview = browser.ask("connector/replay", json!({"connector": "sink", "preview": true}));
     browser.change("records/produce", json!({"topic": "in", "value": {"text": "not JSON"}}));
@@ -209,7 +209,7 @@ fn a_dead_letter_that_arrives_after_the_preview_stays() {
 }
 
 #[test]
-fn an_abort_does_not_take_the_next_transaction_for_that_of_its_preview() {
+fn an_abort_applies_only_to_the_previewed_transaction() {
     let (serve, browser) = start("t", 1);
     let pinned = || browser.ask("transaction/abort", json!({"id": "a", "preview": true}))["pinned"].take();
     let abort = |pinned: Value| browser.post("transaction/abort", &json!({"id": "a", "confirm": "a", "pinned": pinned})).problem();

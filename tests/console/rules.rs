@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::examples::{MARKUP, SECRET, Stage, acl, admin_file, example, fill, guarded, password_in};
+use crate::examples::{MARKUP, SECRET, Harness, acl, admin_file, example, fill, guarded, password_in};
 use crate::fixture::{Browser, Ksql, Process};
 
 fn with(mut request: Value, field: &str, value: impl Into<Value>) -> Value {
@@ -67,7 +67,7 @@ fn rule_1_a_filter_reaches_nothing_but_its_record_and_ends() {
 
 #[test]
 fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
-    let stage = Stage::start();
+    let stage = Harness::start();
     let ((_console, browser), before) = (stage.console(&[]), stage.state());
     for (route, request) in guarded() {
         for word in ["address", "bootstrap", "file", "path", "properties", "url"] {
@@ -213,7 +213,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
 
 #[test]
 fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
-    let stage = Stage::start();
+    let stage = Harness::start();
     let home = tempfile::tempdir().expect("a folder");
     let mut profile = ottla(&["profile", "create", "prod", "--read-only", "--bootstrap-server", &stage.serve.broker()]);
     assert!(profile.env("XDG_CONFIG_HOME", home.path()).output().expect("it runs").status.success());
@@ -262,7 +262,7 @@ fn rule_6_other_sites_get_nothing() {
 
 #[test]
 fn rule_7_records_are_hostile_text() {
-    let stage = Stage::start();
+    let stage = Harness::start();
     let (_console, browser) = stage.console(&["--read-only"]);
     let replies = guarded().map(|(route, request)| (Some(route), browser.post(route.name, &request)));
     for (route, reply) in replies.chain(["/", "/api.js", "/absent"].map(|path| (None, browser.send(&format!("GET {path}"), &[], "")))) {
@@ -322,7 +322,7 @@ fn rule_8_everything_has_a_limit() {
 
 #[test]
 fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown() {
-    let stage = Stage::start();
+    let stage = Harness::start();
     let ((console, browser), before) = (stage.console(&["--allow-connectors"]), stage.state());
     for (route, request) in guarded().filter(|(route, _)| route.kind() == Kind::Change) {
         let preview = browser.ask(route.name, with(request.clone(), "preview", true));

@@ -267,7 +267,7 @@ fn any_changed_bit_behind_the_crc_is_noticed() {
 }
 
 #[test]
-fn what_a_client_may_not_send_is_refused_in_kafkas_words() {
+fn invalid_client_batches_are_rejected_with_kafkas_messages() {
     let check = |change: &dyn Fn(&mut Vec<u8>)| {
         let mut bytes = golden!("create_time_none");
         change(&mut bytes);
@@ -359,7 +359,7 @@ fn batch_of(compression: Compression, payload: &[u8], record_count: i32) -> Vec<
 }
 
 #[test]
-fn bombs_end_at_the_limit() {
+fn decompression_bombs_stop_at_the_limit() {
     // Two decompression bombs: one record of 8 MiB of zeros, and very many small records.
     let mut huge = vec![0x80, 0x80, 0x80, 0x08];
     huge.resize(4 + (8 << 20), 0);
@@ -386,7 +386,7 @@ fn bombs_end_at_the_limit() {
 }
 
 #[test]
-fn lengths_inside_a_record_are_not_believed() {
+fn lengths_inside_a_record_are_not_trusted() {
     // Each declares about 2^31 bytes, or headers, of which next to nothing is there.
     let huge = [0xfe, 0xff, 0xff, 0xff, 0x0f];
     let record_length = huge.to_vec();
@@ -488,7 +488,7 @@ proptest! {
     }
 
     #[test]
-    fn broken_batches_are_errors_by_every_way(
+    fn corrupt_batches_fail_in_every_reader(
         records in any_records(),
         compression in any_compression(),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
@@ -516,7 +516,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), magic in 0u8..4, length in 0u8..255) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), magic in 0u8..4, length in 0u8..255) {
         let mut bytes = bytes;
         if bytes.len() > 17 {
             bytes[8..12].copy_from_slice(&[0, 0, 0, length]);
@@ -530,7 +530,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_no_compressed_stream_that_panics(compression in any_compression(), bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_compressed_payloads_do_not_panic(compression in any_compression(), bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let _ = compression.decompress(&bytes, 1 << 20);
     }
 }

@@ -21,14 +21,14 @@ const NUMBERS: i64 = 400;
 const PARTITIONS: i32 = 3;
 
 /// How many steps a client takes before it dies.
-pub(crate) struct Life {
+pub(crate) struct CrashCountdown {
     steps: AtomicI64,
     over: Notify,
 }
 
-impl Life {
-    pub(crate) fn new(steps: i64) -> Arc<Life> {
-        Arc::new(Life { steps: AtomicI64::new(steps), over: Notify::new() })
+impl CrashCountdown {
+    pub(crate) fn new(steps: i64) -> Arc<CrashCountdown> {
+        Arc::new(CrashCountdown { steps: AtomicI64::new(steps), over: Notify::new() })
     }
 
     /// Counts a step. When none are left, the client stops here until it is dropped.
@@ -46,7 +46,7 @@ fn config(kind: ClientKind, servers: &str, properties: &[(&str, &str)]) -> Clien
 }
 
 /// Runs one instance of the application until it crashes.
-pub(crate) async fn application(servers: String, group: Vec<(&'static str, &'static str)>, life: Arc<Life>) {
+pub(crate) async fn application(servers: String, group: Vec<(&'static str, &'static str)>, life: Arc<CrashCountdown>) {
     loop {
         match copy(&servers, &group, &life).await {
             Ok(never) => never,
@@ -56,7 +56,7 @@ pub(crate) async fn application(servers: String, group: Vec<(&'static str, &'sta
     }
 }
 
-async fn copy(servers: &str, group: &[(&str, &str)], life: &Life) -> Result<(), ClientError> {
+async fn copy(servers: &str, group: &[(&str, &str)], life: &CrashCountdown) -> Result<(), ClientError> {
     let properties = [("transactional.id", "copier"), ("transaction.timeout.ms", "10000")];
     let producer = Producer::connect(&config(ClientKind::Producer, servers, &properties)).await?;
     producer.init_transactions().await?;
@@ -111,7 +111,7 @@ pub(crate) async fn create_topics(servers: &str) {
     }
 }
 
-pub(crate) async fn write(servers: &str, numbers: RangeInclusive<i64>) {
+pub(crate) async fn write_input(servers: &str, numbers: RangeInclusive<i64>) {
     let producer = Producer::connect(&config(ClientKind::Producer, servers, &[])).await.expect("connects");
     for number in numbers {
         let text = number.to_string();
@@ -141,7 +141,7 @@ pub(crate) async fn committed(servers: &str) -> Vec<i64> {
 }
 
 /// Crashes clients repeatedly, and the broker once, until all input is processed.
-async fn live_and_die(dir: &Path, group: Vec<(&'static str, &'static str)>, seed: u64) {
+async fn run_with_crashes(dir: &Path, group: Vec<(&'static str, &'static str)>, seed: u64) {
     let overrides = [
         "group.consumer.min.session.timeout.ms=500",
         "group.consumer.session.timeout.ms=1000",
@@ -154,21 +154,21 @@ async fn live_and_die(dir: &Path, group: Vec<(&'static str, &'static str)>, seed
     let options: Vec<&str> = options.iter().map(String::as_str).collect();
     let mut broker = Broker::start_with(&options);
     create_topics(&broker.address.to_string()).await;
-    write(&broker.address.to_string(), 1..=NUMBERS).await;
+    write_input(&broker.address.to_string(), 1..=NUMBERS).await;
     let mut random = Random::new(seed);
     for life in 0..12 {
         if life == 6 {
             broker.kill();
             broker = Broker::start_with(&options);
         }
-        let life = Life::new(random.below(60) as i64);
+        let life = CrashCountdown::new(random.below(60) as i64);
         let running = tokio::spawn(application(broker.address.to_string(), group.clone(), Arc::clone(&life)));
         life.over.notified().await;
         running.abort();
         assert!(running.await.is_err_and(|error| error.is_cancelled()));
     }
     let servers = broker.address.to_string();
-    let running = tokio::spawn(application(servers.clone(), group, Life::new(i64::MAX)));
+    let running = tokio::spawn(application(servers.clone(), group, CrashCountdown::new(i64::MAX)));
     until_copied(&servers, &running).await;
     running.abort();
     assert_eq!(committed(&servers).await, doubles(NUMBERS), "seed {seed}");
@@ -208,11 +208,11 @@ async fn output_ends(admin: &Admin, isolation_level: IsolationLevel) -> Vec<i64>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_record_counts_once_with_a_classic_group() {
     let dir = tempfile::tempdir().expect("a directory");
-    live_and_die(dir.path(), vec![("group.instance.id", "one"), ("session.timeout.ms", "6000")], 11).await;
+    run_with_crashes(dir.path(), vec![("group.instance.id", "one"), ("session.timeout.ms", "6000")], 11).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_record_counts_once_with_a_consumer_group() {
     let dir = tempfile::tempdir().expect("a directory");
-    live_and_die(dir.path(), vec![("group.protocol", "consumer")], 12).await;
+    run_with_crashes(dir.path(), vec![("group.protocol", "consumer")], 12).await;
 }

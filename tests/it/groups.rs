@@ -261,7 +261,7 @@ fn groups_and_offsets_survive_a_kill() {
 }
 
 #[test]
-fn a_torn_tail_of_the_offsets_costs_what_lay_there_and_nothing_before_it() {
+fn a_torn_offsets_log_loses_only_its_tail() {
     let (_keep, dir) = data_dir();
     let mut broker = start_in(&dir);
     connect(&broker, "g").create_topic("t", 1);
@@ -413,7 +413,7 @@ fn topic_id(connection: &mut Connection, name: &str) -> Uuid {
 }
 
 #[test]
-fn commits_for_what_does_not_exist_are_refused_each_for_itself() {
+fn commits_for_unknown_partitions_fail_individually() {
     let broker = start();
     let mut connection = connect(&broker, "g");
     connection.create_topic("t", 1);

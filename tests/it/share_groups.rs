@@ -256,7 +256,7 @@ fn a_group_that_begins_at_the_end_keeps_that_place_without_an_acknowledgement() 
 }
 
 #[test]
-fn a_fetch_waits_for_records_that_come_or_come_back() {
+fn a_fetch_waits_for_new_or_released_records() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
     let mut connection = prepare(&broker, 3);
@@ -276,7 +276,7 @@ fn a_fetch_waits_for_records_that_come_or_come_back() {
 }
 
 #[test]
-fn what_a_member_had_that_went_away_is_anothers() {
+fn records_of_a_departed_member_are_redelivered() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
     prepare(&broker, 5);
@@ -304,7 +304,7 @@ fn a_member_that_needs_longer_renews_its_locks() {
 }
 
 #[test]
-fn what_was_accepted_stays_so_after_a_kill() {
+fn acknowledgements_survive_a_crash() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
     prepare(&broker, 10);

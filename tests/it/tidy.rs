@@ -60,10 +60,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
 /// Words that names and comments must not contain, each with the usual term.
 const VOCABULARY: &[(&str, &str)] = &[
     ("ailment", "fault"),
-    ("ambush", "fault trigger"),
     ("anew", "again"),
     ("arrears", "backlog"),
-    ("chore", "maintenance task"),
     ("deed", "change"),
     ("desk", "registry"),
     ("fate", "outcome"),

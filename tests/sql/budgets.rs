@@ -98,7 +98,7 @@ fn the_results_of_one_record_are_limited() {
 }
 
 #[test]
-fn a_query_that_would_pass_a_limit_again_waits_to_be_resumed() {
+fn a_query_that_would_exceed_a_limit_again_waits_to_be_resumed() {
     let broker = Broker::start();
     let server = server_with_a_row(&broker, &["ksql.query.row.max.bytes=100000", "ksql.query.retry.backoff.max.ms=1"]);
     let id = create(&server, "CREATE STREAM wide AS SELECT k, LPAD('', 200000 * n, 'x') x FROM s;");
@@ -142,7 +142,7 @@ fn a_row_that_the_broker_refuses_does_not_hide_those_behind_it() {
 }
 
 #[test]
-fn a_group_that_fills_a_record_stops_no_other() {
+fn an_oversized_aggregate_does_not_stop_other_groups() {
     let broker = Broker::start();
     let server = server_with_a_row(&broker, &[]);
     server.run("CREATE TABLE books AS SELECT k, COLLECT_LIST(LPAD('', n, 'x')) pages, COUNT(*) c FROM s GROUP BY k;");
@@ -176,7 +176,7 @@ fn costly(from: &str) -> String {
 }
 
 #[test]
-fn a_look_up_and_a_row_have_their_time() {
+fn pull_queries_and_rows_have_time_limits() {
     let broker = Broker::start();
     assert_fails(&server_with_a_row(&broker, &["ksql.query.pull.timeout.ms=200"]), &costly("t"), "ksql.query.pull.timeout.ms");
     assert_fails(&broker.server(&["ksql.query.row.timeout.ms=200"]), &costly("s EMIT CHANGES"), "ksql.query.row.timeout.ms");
@@ -225,7 +225,7 @@ fn marks_in(folder: &Path) -> usize {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_query_that_fills_the_memory_twice_is_set_aside_until_it_is_resumed() {
+fn a_query_that_runs_out_of_memory_twice_is_quarantined_until_resumed() {
     let broker = Broker::start();
     let marks = broker.dir.path().join("state/ottla-marks");
     let lax = ["ksql.query.row.max.bytes=2000000000", "ksql.query.row.timeout.ms=3600000"];

@@ -63,7 +63,7 @@ fn a_query_whose_next_record_or_group_is_gone_skips_nothing_that_is_left() {
 }
 
 #[test]
-fn a_query_of_a_service_that_begins_anew_ignores_the_copied_offsets_of_its_namesake() {
+fn a_recreated_service_ignores_old_offsets_of_a_query_with_the_same_name() {
     let broker = Broker::start();
     let server = start(&broker);
     server.run(&format!("{SOURCE} {COPY} INSERT INTO s VALUES ('a');"));
@@ -119,7 +119,7 @@ fn a_push_query_and_print_read_a_new_partition_from_its_start() {
 }
 
 #[test]
-fn print_obeys_the_sessions_reset() {
+fn print_uses_the_sessions_offset_reset() {
     let broker = Broker::start();
     let server = broker.server(&LATEST);
     server.run(SOURCE);

@@ -122,7 +122,7 @@ fn http_2_and_websockets_carry_rows_as_they_come() {
 }
 
 #[test]
-fn other_sites_and_strangers_get_nothing() {
+fn cross_site_and_unauthenticated_requests_are_rejected() {
     let broker = Broker::start();
     let passwords = broker.dir.path().join("passwords");
     std::fs::write(&passwords, "ann: secret").unwrap();

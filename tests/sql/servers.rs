@@ -131,7 +131,7 @@ fn another_service_at_the_address_of_a_dead_server_gives_no_rows() {
 }
 
 #[test]
-fn a_scan_passes_on_more_than_a_server_would_hold() {
+fn a_scan_streams_more_rows_than_a_server_would_buffer() {
     const ROWS: usize = 140;
     let broker = Broker::start();
     let servers = [broker.server(&SHORT_SESSIONS[1..]), broker.server(&SHORT_SESSIONS[1..])];

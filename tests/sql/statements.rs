@@ -9,7 +9,7 @@ use crate::fixture::{Broker, CLICKS, Server, TOTALS, ottla};
 const COMMANDS: &str = "_confluent-ksql-default__command_topic";
 
 #[test]
-fn a_wrong_statement_is_refused_with_its_place_and_changes_nothing() {
+fn an_invalid_statement_reports_its_position_and_changes_nothing() {
     let broker = Broker::start();
     let server = broker.server(&[]);
     let error = server.try_run(&format!("{CLICKS}\nCREATE STREAM big AS SELECT name, nn FROM clicks;")).unwrap_err();
@@ -192,7 +192,7 @@ fn a_query_that_began_at_the_end_of_an_empty_topic_misses_nothing_while_it_is_do
 }
 
 #[test]
-fn a_property_is_obeyed_or_refused_under_each_of_its_names() {
+fn a_property_is_applied_or_rejected_under_each_alias() {
     let broker = Broker::start();
     assert!(broker.refused_server(&["auto.offset.reset=erliest"]).contains("earliest, latest"));
     let server = broker.server(&["ksql.properties.overrides.denylist=max.request.size,cache.max.bytes.buffering"]);

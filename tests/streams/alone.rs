@@ -77,7 +77,7 @@ async fn a_repartitioned_key_meets_the_same_key_of_a_merged_topic() {
     let kafka = Fixture::new(3).await;
     kafka.create("other", 3, &[]).await;
     for topic in ["words", "other"] {
-        kafka.say_to(topic, "a b c d e f").await;
+        kafka.send_words_to(topic, "a b c d e f").await;
     }
     assert_eq!(merged_counts(&kafka, 0).await, [2; 6]);
 }
@@ -90,7 +90,7 @@ async fn a_stream_does_not_overtake_a_table_that_is_repartitioned_in_memory() {
     kafka.say(&words.join(" ")).await;
     // Each record of the stream must be newer than all rows.
     tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-    kafka.say_to("other", &words[2990..].join(" ")).await;
+    kafka.send_words_to("other", &words[2990..].join(" ")).await;
     let (sender, mut results) = mpsc::unbounded_channel();
     let joined = |app: &Topology| {
         let rows = app.stream(WORDS).key_by(String::clone).repartition("by-word").to_table("rows");

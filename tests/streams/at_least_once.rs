@@ -44,9 +44,9 @@ fn final_counts(app: &Topology) {
 async fn a_window_that_was_open_at_the_last_commit_keeps_its_records() {
     let kafka = Fixture::new(1).await;
     let app = running(at_least_once(&kafka, final_counts)).await;
-    kafka.say_at(&app, &[("a", 1), ("a", 2)]).await;
+    kafka.send_words_at(&app, &[("a", 1), ("a", 2)]).await;
     let earlier = kafka.committed().await;
-    kafka.say_at(&app, &[("a", 3), ("b", 100)]).await;
+    kafka.send_words_at(&app, &[("a", 3), ("b", 100)]).await;
     app.stop().await.expect("stopped");
     // As if the process had been killed before the last step of its commit.
     kafka.admin.alter_group_offsets("app", &earlier).await.into_values().for_each(|set| set.expect("set"));
@@ -62,7 +62,7 @@ async fn a_standby_keeps_a_window_until_its_end_is_committed() {
     let kafka = Fixture::new(1).await;
     let instance = || at_least_once(&kafka, final_counts).property("num.standby.replicas", 1);
     let first = running(instance()).await;
-    kafka.say_at(&first, &[("a", 1), ("a", 2)]).await;
+    kafka.send_words_at(&first, &[("a", 1), ("a", 2)]).await;
     let second = running(instance()).await;
     // What the first process has logged before a commit that it never finishes.
     let key = [&b"b"[..], &100_i64.to_be_bytes(), &[0; 4]].concat();
@@ -71,7 +71,7 @@ async fn a_standby_keeps_a_window_until_its_end_is_committed() {
     let has_followed = |app: &RunningStreams| app.tasks().iter().any(|it| it.role == TaskRole::Standby && it.inputs[0].offset == 3);
     wait_until_async("the standby", async || has_followed(&second)).await;
     first.stop().await.expect("stopped");
-    kafka.say_at(&second, &[("a", 3), ("b", 100)]).await;
+    kafka.send_words_at(&second, &[("a", 3), ("b", 100)]).await;
     assert_eq!(kafka.counts(1).await, "a3");
 }
 
@@ -86,7 +86,7 @@ async fn a_session_is_not_deleted_before_the_one_that_has_merged_it_is_logged() 
         at_least_once(&kafka, sessions).property("topic.max.message.bytes", limit)
     };
     let app = running(streams(1000)).await;
-    kafka.say_at(&app, &[("a", 1), ("a", 2)]).await;
+    kafka.send_words_at(&app, &[("a", 1), ("a", 2)]).await;
     let bytes = Some(&b"a"[..]);
     kafka.send([ProducerRecord { topic: "words", key: bytes, value: bytes, timestamp: Some(3), ..Default::default() }]).await;
     assert_says(&error_of(&app).await, "too large");

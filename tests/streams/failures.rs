@@ -15,19 +15,19 @@ use test_support::wait::wait_until_async;
 
 use crate::fixture::{COUNTS, Fixture, QUICK, WORDS, assert_says, failure, running, word_count};
 use crate::group::count_by_key;
-use crate::proxy::{Loses, broker_behind_proxy};
+use crate::proxy::{Fault, broker_behind_proxy};
 
 const DEAD_LETTERS: &str = "errors.dead.letter.queue.topic.name";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_whose_outcome_is_unknown_counts_once_either_way() {
-    let loses = Arc::new(Mutex::new(Loses::Nothing));
+    let loses = Arc::new(Mutex::new(Fault::Nothing));
     let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
     let app = running(kafka.streams(count_by_key).property("max.block.ms", 500)).await;
-    for (round, lost) in (1..).zip([Loses::Responses, Loses::Requests]) {
+    for (round, lost) in (1..).zip([Fault::Responses, Fault::Requests]) {
         *loses.lock().expect("a lock") = lost;
         kafka.say("a").await;
-        wait_until_async("a new producer", async || *loses.lock().expect("a lock") == Loses::Nothing).await;
+        wait_until_async("a new producer", async || *loses.lock().expect("a lock") == Fault::Nothing).await;
         kafka.say("a").await;
         wait_until_async("the count", async || {
             app.store::<String, i64>("counts").and_then(|it| it.get(&"a".into())) == Ok(Some(2 * round))
@@ -39,33 +39,33 @@ async fn a_commit_whose_outcome_is_unknown_counts_once_either_way() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_whose_assignment_is_lost_runs_all_the_same() {
-    let loses = Arc::new(Mutex::new(Loses::Nothing));
+    let loses = Arc::new(Mutex::new(Fault::Nothing));
     let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 2).await;
     let first = running(kafka.streams(count_by_key)).await;
     let second = running(kafka.streams(count_by_key)).await;
     wait_until_async("a task each", async || [&first, &second].iter().all(|app| app.tasks().len() == 1)).await;
-    *loses.lock().expect("a lock") = Loses::Assignment;
+    *loses.lock().expect("a lock") = Fault::Assignment;
     second.stop().await.expect("stopped");
     wait_until_async("both tasks", async || first.tasks().len() == 2).await;
-    assert_ne!(*loses.lock().expect("a lock"), Loses::Assignment);
+    assert_ne!(*loses.lock().expect("a lock"), Fault::Assignment);
     kafka.say("a d").await;
     assert_eq!(kafka.counts(2).await, "a1 d1");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_asks_for_the_endpoints_again_after_a_heartbeat_has_failed() {
-    let loses = Arc::new(Mutex::new(Loses::Nothing));
+    let loses = Arc::new(Mutex::new(Fault::Nothing));
     let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 3).await;
     let mut apps = Vec::new();
     for port in 1..=3 {
         apps.push(running(kafka.streams(count_by_key).property("application.server", format!("host:{port}"))).await);
     }
     wait_until_async("a task each", async || apps.iter().all(|app| app.tasks().len() == 1)).await;
-    *loses.lock().expect("a lock") = Loses::Endpoints;
+    *loses.lock().expect("a lock") = Fault::Endpoints;
     apps[2].stop().await.expect("stopped");
     wait_until_async("all tasks", async || apps[0].tasks().len() + apps[1].tasks().len() == 3).await;
     // Simulate a new coordinator that has reached the same epoch as the old one.
-    for next in [Loses::Heartbeats, Loses::Nothing] {
+    for next in [Fault::Heartbeats, Fault::Nothing] {
         tokio::time::sleep(Duration::from_millis(500)).await;
         *loses.lock().expect("a lock") = next;
     }
@@ -78,38 +78,38 @@ async fn a_member_asks_for_the_endpoints_again_after_a_heartbeat_has_failed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_transactions_a_late_answer_does_not_prove_that_a_member_has_its_tasks() {
-    let loses = Arc::new(Mutex::new(Loses::Nothing));
+    let loses = Arc::new(Mutex::new(Fault::Nothing));
     let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
     let app = running(kafka.streams(count_by_key).property("processing.guarantee", "at_least_once")).await;
     kafka.say("a").await;
     wait_until_async("the first commit", async || app.counters().processed == 1).await;
-    *loses.lock().expect("a lock") = Loses::Time(0);
+    *loses.lock().expect("a lock") = Fault::Time(0);
     kafka.say("a").await;
     wait_until_async("the second commit", async || app.counters().processed == 2).await;
     let late = *loses.lock().expect("a lock");
-    assert!(matches!(late, Loses::Time(4..)), "three checks, and then the new offsets: {late:?}");
+    assert!(matches!(late, Fault::Time(4..)), "three checks, and then the new offsets: {late:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_that_cannot_fetch_is_not_idle() {
-    let loses = Arc::new(Mutex::new(Loses::Nothing));
+    let loses = Arc::new(Mutex::new(Fault::Nothing));
     let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
     let (cuts, is_first) = (Arc::clone(&loses), AtomicBool::new(true));
     let final_counts = move |app: &Topology| {
         let words = app.stream(Topic::<String, String>::new("words")).inspect(move |_, _| {
             if is_first.swap(false, Ordering::SeqCst) {
-                *cuts.lock().expect("a lock") = Loses::Fetches;
+                *cuts.lock().expect("a lock") = Fault::Fetches;
             }
         });
         let counts = words.group_by_key().window(Tumbling::of(10.millis()).close_after_idle(1.second())).count("counts").when_closed();
         counts.changes().flat_map(|count| count).key_by_with_key(|window, _| window.key).to(COUNTS);
     };
     let app = running(kafka.streams(final_counts).property("fetch.max.wait.ms", 20)).await;
-    kafka.say_at(&app, &[("a", 1)]).await;
+    kafka.send_words_at(&app, &[("a", 1)]).await;
     // The wait outlasts the idle time. The second record comes while the task cannot see it.
     tokio::time::sleep(Duration::from_millis(1500)).await;
     kafka.send([ProducerRecord { topic: "words", key: Some(b"a"), value: Some(b"a"), timestamp: Some(2), ..Default::default() }]).await;
-    *loses.lock().expect("a lock") = Loses::Nothing;
+    *loses.lock().expect("a lock") = Fault::Nothing;
     assert_eq!(kafka.counts(1).await, "a2");
 }
 
@@ -259,7 +259,7 @@ async fn a_property_that_would_be_ignored_or_would_loop_is_refused() {
 }
 
 #[tokio::test]
-async fn what_a_closure_cannot_reach_is_tried_again_until_the_task_timeout() {
+async fn an_unreachable_dependency_is_retried_until_the_task_timeout() {
     let kafka = Fixture::new(1).await;
     kafka.say("a").await;
     let is_down = Arc::new(AtomicBool::new(true));

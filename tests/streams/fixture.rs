@@ -123,17 +123,17 @@ impl Fixture {
     }
 
     /// Writes each word to a topic, as key and as value.
-    pub(crate) async fn say_to(&self, topic: &str, words: &str) {
+    pub(crate) async fn send_words_to(&self, topic: &str, words: &str) {
         let bytes = words.split_whitespace().map(|word| Some(word.as_bytes()));
         self.send(bytes.map(|bytes| ProducerRecord { topic, key: bytes, value: bytes, ..Default::default() })).await;
     }
 
     pub(crate) async fn say(&self, words: &str) {
-        self.say_to("words", words).await;
+        self.send_words_to("words", words).await;
     }
 
     /// Writes each word with its timestamp, and waits until the application has committed them.
-    pub(crate) async fn say_at(&self, app: &RunningStreams, words: &[(&str, i64)]) {
+    pub(crate) async fn send_words_at(&self, app: &RunningStreams, words: &[(&str, i64)]) {
         let processed = app.counters().processed + words.len() as u64;
         for (word, time) in words {
             let bytes = Some(word.as_bytes());

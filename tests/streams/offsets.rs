@@ -205,17 +205,17 @@ async fn latest_still_holds_for_a_partition_whose_task_starts_after_the_others()
 async fn latest_skips_nothing_of_a_topic_that_is_created_while_the_application_runs() {
     let kafka = with_output(1).await;
     kafka.create("in-1", 1, &[]).await;
-    kafka.say_to("in-1", "old").await;
+    kafka.send_words_to("in-1", "old").await;
     let streams = latest(&kafka, |app| app.stream(Topic::<(), String>::pattern("in-.*")).to(Topic::new("out")));
     // The application looks so seldom that the record is there before it.
     let _app = running(streams.property("metadata.max.age.ms", 2000)).await;
     kafka.create("in-2", 1, &[]).await;
-    kafka.say_to("in-2", "new").await;
+    kafka.send_words_to("in-2", "new").await;
     assert_eq!(kafka.texts("out", 1).await, ["new"]);
 
     kafka.delete("in-1").await;
     kafka.create("in-1", 1, &[]).await;
-    kafka.say_to("in-1", "again").await;
+    kafka.send_words_to("in-1", "again").await;
     assert_eq!(kafka.texts("out", 2).await, ["new", "again"]);
 }
 
@@ -224,7 +224,7 @@ async fn a_change_of_topology_keeps_a_first_offset_whose_transaction_is_still_op
     let kafka = with_output(1).await;
     kafka.create("more", 1, &[]).await;
     let app = running(kafka.streams(copy)).await;
-    kafka.say_at(&app, &[("old", 1)]).await;
+    kafka.send_words_at(&app, &[("old", 1)]).await;
     app.stop().await.expect("stopped");
     wait_until_async("the offset", async || kafka.committed().await.values().any(|committed| committed.offset == 1)).await;
     let offsets = kafka.committed().await;

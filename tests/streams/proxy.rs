@@ -28,7 +28,7 @@ const JOIN_TAG: &[u8] = b"ottla.join";
 
 /// The fault to inject. EndTxn faults last until a new producer starts.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Loses {
+pub(crate) enum Fault {
     Nothing,
     Requests,
     Responses,
@@ -46,7 +46,7 @@ pub(crate) enum Loses {
 }
 
 /// Starts a broker that announces the address of a proxy.
-pub(crate) fn broker_behind_proxy(loses: Arc<Mutex<Loses>>) -> TemporaryBroker {
+pub(crate) fn broker_behind_proxy(loses: Arc<Mutex<Fault>>) -> TemporaryBroker {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let announced = format!("PLAINTEXT://{}", listener.local_addr().expect("an address"));
     // The broker's own address would be the announced one, so it cannot listen on port 0.
@@ -71,30 +71,30 @@ async fn frame(from: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Loses>) -> io::Result<()> {
+async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Fault>) -> io::Result<()> {
     client.set_nodelay(true)?;
     loop {
         let request = frame(&mut client).await?;
         let (key, version) = (i16::from_be_bytes([request[4], request[5]]), i16::from_be_bytes([request[6], request[7]]));
         let lost = match (key, &mut *loses.lock().expect("a lock")) {
             (END_TXN, loses) => *loses,
-            (FETCH, Loses::Fetches) | (STREAMS_GROUP_HEARTBEAT, Loses::Heartbeats) => Loses::Requests,
+            (FETCH, Fault::Fetches) | (STREAMS_GROUP_HEARTBEAT, Fault::Heartbeats) => Fault::Requests,
             (INIT_PRODUCER_ID, loses) => {
-                *loses = Loses::Nothing;
-                Loses::Nothing
+                *loses = Fault::Nothing;
+                Fault::Nothing
             }
-            _ => Loses::Nothing,
+            _ => Fault::Nothing,
         };
-        if lost == Loses::Requests {
+        if lost == Fault::Requests {
             return Ok(());
         }
         broker.write_all(&request).await?;
         let mut response = frame(&mut broker).await?;
-        if lost == Loses::Responses || key == STREAMS_GROUP_HEARTBEAT && loses_heartbeat(&request, &mut response, version, loses) {
+        if lost == Fault::Responses || key == STREAMS_GROUP_HEARTBEAT && loses_heartbeat(&request, &mut response, version, loses) {
             return Ok(());
         }
         let is_late = match (key, &mut *loses.lock().expect("a lock")) {
-            (OFFSET_COMMIT, Loses::Time(count)) => {
+            (OFFSET_COMMIT, Fault::Time(count)) => {
                 *count += 1;
                 true
             }
@@ -108,18 +108,18 @@ async fn pass_on(mut client: TcpStream, mut broker: TcpStream, loses: &Mutex<Los
 }
 
 /// Returns whether to drop a heartbeat response. Otherwise strips the parts to be lost.
-fn loses_heartbeat(request: &[u8], response: &mut Vec<u8>, version: i16, loses: &Mutex<Loses>) -> bool {
+fn loses_heartbeat(request: &[u8], response: &mut Vec<u8>, version: i16, loses: &Mutex<Fault>) -> bool {
     let mut body = StreamsGroupHeartbeatResponse::from_bytes(response[HEADER_BYTES..].to_vec().into(), version).expect("a response");
     let is_joining = request.windows(JOIN_TAG.len()).any(|bytes| bytes == JOIN_TAG);
     let mut loses = loses.lock().expect("a lock");
-    if *loses == Loses::Assignment && body.active_tasks.is_some() {
-        *loses = Loses::Repetitions;
+    if *loses == Fault::Assignment && body.active_tasks.is_some() {
+        *loses = Fault::Repetitions;
         return true;
     }
-    if *loses == Loses::Repetitions && !is_joining {
+    if *loses == Fault::Repetitions && !is_joining {
         (body.active_tasks, body.standby_tasks, body.warmup_tasks) = (None, None, None);
     }
-    if *loses == Loses::Endpoints {
+    if *loses == Fault::Endpoints {
         body.partitions_by_user_endpoint = None;
     }
     response.truncate(HEADER_BYTES);

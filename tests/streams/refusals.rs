@@ -43,7 +43,7 @@ fn copy(app: &Topology) {
 }
 
 #[tokio::test]
-async fn internal_topics_take_any_time() {
+async fn internal_topics_accept_any_timestamp() {
     let kafka = with_free_input().await;
     kafka.configure("counts", MAX_AHEAD, &i64::MAX.to_string()).await;
     say(&kafka, &[("a", now_ms()), ("b", now_ms() + DAY_MS), ("a", now_ms())]).await;
@@ -71,7 +71,7 @@ async fn a_changelog_that_must_keep_its_limit_loses_no_record() {
 }
 
 #[tokio::test]
-async fn each_rule_of_a_topic_names_the_source_record_and_asks_the_handler() {
+async fn each_topic_limit_reports_the_source_record_to_the_error_handler() {
     let large = "x".repeat(2000);
     let cases = [
         ((MAX_AHEAD, "3600000"), ("ahead", now_ms() + DAY_MS)),
@@ -99,7 +99,7 @@ async fn each_rule_of_a_topic_names_the_source_record_and_asks_the_handler() {
 }
 
 #[tokio::test]
-async fn a_refusal_that_only_the_broker_can_make_costs_no_other_record() {
+async fn a_broker_side_rejection_loses_no_other_record() {
     for guarantee in GUARANTEES {
         let kafka = Fixture::new(1).await;
         kafka.create("out", 1, &[]).await;
@@ -132,7 +132,7 @@ async fn a_refusal_that_only_the_broker_can_make_costs_no_other_record() {
 }
 
 #[tokio::test]
-async fn a_chosen_topic_that_refuses_or_is_deleted_costs_the_others_no_record() {
+async fn a_failing_dynamic_output_topic_does_not_affect_the_others() {
     for guarantee in GUARANTEES {
         let kafka = Fixture::new(1).await;
         for topic in ["out-0", "out-1", "out-2", "dead"] {

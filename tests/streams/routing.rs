@@ -15,19 +15,19 @@ async fn a_pattern_follows_topics_that_come_and_go_and_counts_each_record_once()
     let streams = |age_ms: u32| kafka.streams(count_matching).property("metadata.max.age.ms", age_ms);
     let first = streams(200).property("num.stream.threads", 2).start().await.expect("started");
     kafka.create("in-1", 2, &[]).await;
-    kafka.say_to("in-1", "a b").await;
+    kafka.send_words_to("in-1", "a b").await;
     assert_eq!(kafka.counts(2).await, "a1 b1");
 
     // This process learns of a change later than the first, which has to wait for it.
     let second = running(streams(2000)).await;
     kafka.create("in-wider", 5, &[]).await;
-    kafka.say_to("in-wider", "a b c").await;
+    kafka.send_words_to("in-wider", "a b c").await;
     assert_eq!(kafka.counts(5).await, "a1 a2 b1 b2 c1");
 
     kafka.delete("in-1").await;
     kafka.create("in-last", 1, &[]).await;
-    kafka.say_to("in-last", "c").await;
-    kafka.say_to("in-wider", "a").await;
+    kafka.send_words_to("in-last", "c").await;
+    kafka.send_words_to("in-wider", "a").await;
     assert_eq!(kafka.counts(7).await, "a1 a2 a3 b1 b2 c1 c2");
     assert_eq!((first.stop().await, second.stop().await), (Ok(()), Ok(())));
 }
@@ -36,13 +36,13 @@ async fn a_pattern_follows_topics_that_come_and_go_and_counts_each_record_once()
 async fn without_a_group_a_pattern_takes_new_topics_as_it_runs() {
     let kafka = Fixture::new(1).await;
     kafka.create("in-1", 1, &[]).await;
-    kafka.say_to("in-1", "a").await;
+    kafka.send_words_to("in-1", "a").await;
     // A member looks for new partitions as often as it purges.
     let streams = kafka.streams(count_matching).without_group().property("repartition.purge.interval.ms", 50);
     let app = running(streams.property("metadata.max.age.ms", 200)).await;
     assert_eq!(kafka.counts(1).await, "a1");
     kafka.create("in-2", 3, &[]).await;
-    kafka.say_to("in-2", "a b c d").await;
+    kafka.send_words_to("in-2", "a b c d").await;
     assert_eq!(kafka.counts(5).await, "a1 a2 b1 c1 d1");
     kafka.delete("in-1").await;
     assert_says(&error_of(&app).await, "in-1");

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 
 use crate::fixture::{Fixture, assert_says, failure, running};
 use crate::group::count_by_key;
-use crate::proxy::{Loses, broker_behind_proxy};
+use crate::proxy::{Fault, broker_behind_proxy};
 
 /// Returns the status and the body of the response, such as `200 ok`.
 async fn get(address: &str, path: &str) -> String {
@@ -55,15 +55,15 @@ async fn metrics_and_probes_are_served_until_the_application_ends() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_that_hangs_is_a_stall_with_a_lag() {
-    let (loses, address) = (Arc::new(Mutex::new(Loses::Nothing)), free_address().to_string());
+    let (loses, address) = (Arc::new(Mutex::new(Fault::Nothing)), free_address().to_string());
     let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
     let app = running(kafka.streams(count_by_key).property("max.block.ms", 600_000).metrics_listener(&address)).await;
-    *loses.lock().expect("a lock") = Loses::Responses;
+    *loses.lock().expect("a lock") = Fault::Responses;
     kafka.say("a a").await;
     wait_until_async("the stall", async || app.state() == StreamsState::Stalled && app.lag() == 2).await;
     assert_says(&get(&address, "/ready").await, "503 a commit has been waiting");
     assert_eq!(get(&address, "/health").await, "200 ok");
-    *loses.lock().expect("a lock") = Loses::Nothing;
+    *loses.lock().expect("a lock") = Fault::Nothing;
     wait_until_async("the stall's end", async || app.state() == StreamsState::Running && app.lag() == 0).await;
 }
 
@@ -73,9 +73,9 @@ async fn a_deleted_output_does_not_wait_for_the_timeouts_of_the_producer() {
         let kafka = Fixture::new(1).await;
         let streams = kafka.streams(count_by_key).property("processing.guarantee", guarantee);
         let app = running(streams.property("max.block.ms", 600_000).property("delivery.timeout.ms", 600_000)).await;
-        kafka.say_at(&app, &[("a", 1)]).await;
+        kafka.send_words_at(&app, &[("a", 1)]).await;
         kafka.delete("counts").await;
-        kafka.say_at(&app, &[("a", 2)]).await;
+        kafka.send_words_at(&app, &[("a", 2)]).await;
         assert_eq!(kafka.counts(1).await, "a2", "{guarantee}");
     }
 }

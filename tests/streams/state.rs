@@ -29,7 +29,7 @@ async fn run_for(kafka: &Fixture, streams: Streams, words: &str, results: usize)
 }
 
 #[tokio::test]
-async fn a_file_saves_the_restore_of_all_but_the_changelogs_tail() {
+async fn with_a_state_file_only_the_changelog_tail_is_restored() {
     let kafka = Fixture::new(1).await;
     run_for(&kafka, on_disk(&kafka), "a b", 2).await;
     let (old_file, marker) = (fs::read(kafka.file("0_0")).expect("a file"), kafka.offset(CHANGELOG, 0, OffsetSpec::Latest).await - 1);
@@ -125,7 +125,7 @@ async fn sessions_are_restored_without_those_that_were_merged_or_have_expired() 
     for (memory, words) in rounds {
         streams(memory).clean_up().expect("deleted");
         let app = running(streams(memory)).await;
-        kafka.say_at(&app, words).await;
+        kafka.send_words_at(&app, words).await;
         let sessions = app.store::<String, i64>("counts").expect("restored").all_windows(..).expect("sessions");
         assert_eq!(sessions.count(), 1);
         app.stop().await.expect("stopped");
@@ -158,15 +158,15 @@ async fn a_restart_keeps_the_open_windows_that_their_changelog_has_deleted_for_t
             kafka.streams(windows).property("processing.guarantee", guarantee)
         };
         let app = running(streams()).await;
-        kafka.say_at(&app, &[("a", 1)]).await;
-        kafka.say_at(&app, &[("a", 2)]).await;
+        kafka.send_words_at(&app, &[("a", 1)]).await;
+        kafka.send_words_at(&app, &[("a", 2)]).await;
         app.stop().await.expect("stopped");
         wait_until_async("the changelog's end", async || kafka.offset(CHANGELOG, 0, OffsetSpec::Latest).await == offsets).await;
         kafka.admin.delete_records(&BTreeMap::from([(TopicPartition::new(CHANGELOG, 0), offsets)])).await;
         assert_eq!(kafka.offset(CHANGELOG, 0, OffsetSpec::Earliest).await, offsets);
 
         let app = running(streams()).await;
-        kafka.say_at(&app, &[("a", 3)]).await;
+        kafka.send_words_at(&app, &[("a", 3)]).await;
         let windows = app.store::<String, i64>("counts").expect("restored").all_windows(..).expect("windows");
         assert_eq!(windows.map(|window| window.expect("read").value).collect::<Vec<_>>(), [3], "{guarantee}");
     }
@@ -184,7 +184,7 @@ async fn final_results_do_not_come_again_after_a_tool_has_set_the_offsets() {
             kafka.streams(finals).property("processing.guarantee", guarantee)
         };
         let app = running(streams()).await;
-        kafka.say_at(&app, &[("a", 1), ("b", 11), ("c", 21)]).await;
+        kafka.send_words_at(&app, &[("a", 1), ("b", 11), ("c", 21)]).await;
         app.stop().await.expect("stopped");
         streams().clean_up().expect("deleted");
         let offsets = kafka.committed().await.into_iter().map(|(partition, committed)| (partition, committed.offset.into())).collect();
@@ -198,7 +198,7 @@ async fn final_results_do_not_come_again_after_a_tool_has_set_the_offsets() {
         paused.stop().await.expect("stopped");
 
         let app = running(streams()).await;
-        kafka.say_at(&app, &[("c", 22), ("d", 31)]).await;
+        kafka.send_words_at(&app, &[("c", 22), ("d", 31)]).await;
         assert_eq!(kafka.counts(3).await, "a1 b1 c2", "{guarantee}");
     }
 }

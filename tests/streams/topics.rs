@@ -37,7 +37,7 @@ fn gated_copy() -> (impl FnOnce(&Topology), Arc<AtomicBool>, Arc<AtomicBool>) {
 }
 
 #[tokio::test]
-async fn an_input_that_is_deleted_or_missing_ends_the_application_by_name() {
+async fn a_missing_input_stops_the_application_with_its_name_in_the_error() {
     let kafka = Fixture::new(1).await;
     let app = running(kafka.streams(count_by_key)).await;
     kafka.delete("words").await;
@@ -46,7 +46,7 @@ async fn an_input_that_is_deleted_or_missing_ends_the_application_by_name() {
 }
 
 #[tokio::test]
-async fn an_input_that_is_made_again_is_read_from_its_start() {
+async fn a_recreated_input_is_read_from_its_start() {
     let kafka = Fixture::new(1).await;
     // The application waits for a missing topic for two heartbeats.
     let _app = running(kafka.streams(count_by_key).property("group.streams.heartbeat.interval.ms", 5000)).await;
@@ -65,7 +65,7 @@ async fn an_offset_that_is_committed_after_its_topic_was_made_again_skips_nothin
     let (copy, entered, gate) = gated_copy();
     gate.store(true, Ordering::SeqCst);
     let app = running(kafka.streams(copy).property("group.streams.heartbeat.interval.ms", 5000)).await;
-    kafka.say_at(&app, &[("old", 1)]).await;
+    kafka.send_words_at(&app, &[("old", 1)]).await;
     // The group lists its first offset only once the marker of the transaction has reached it.
     wait_until_async("the offset", async || !kafka.committed().await.is_empty()).await;
     let offsets = kafka.committed().await;
@@ -158,7 +158,7 @@ async fn an_input_whose_log_was_truncated_goes_on_where_it_was_cut() {
         let kafka = Fixture::new(1).await;
         let streams = || kafka.streams(count_by_key).property("processing.guarantee", guarantee);
         let app = running(streams()).await;
-        kafka.say_at(&app, &[("a", 1), ("a", 2)]).await;
+        kafka.send_words_at(&app, &[("a", 1), ("a", 2)]).await;
         app.stop().await.expect("stopped");
         // As if three more records of that leader had been processed, and then lost.
         let mut offsets = kafka.committed().await;

@@ -20,7 +20,7 @@ async fn refusal(streams: Streams) -> String {
 }
 
 #[tokio::test]
-async fn a_changelog_keeps_a_window_that_has_grown_and_never_gets_shorter() {
+async fn changelog_retention_grows_with_the_window_and_never_shrinks() {
     const DAY_MS: u64 = 86_400_000;
     let kafka = Fixture::new(1).await;
     for (grace, kept) in [(0, 2), (9, 11), (1, 11)] {
@@ -41,10 +41,10 @@ async fn a_window_that_a_longer_grace_opens_again_has_its_old_records() {
         streams.property("statestore.memory.max.bytes", 1)
     };
     let app = running(streams(0)).await;
-    kafka.say_at(&app, &[("a", 1), ("a", 2), ("b", 100)]).await;
+    kafka.send_words_at(&app, &[("a", 1), ("a", 2), ("b", 100)]).await;
     app.stop().await.expect("stopped");
     let app = running(streams(1000)).await;
-    kafka.say_at(&app, &[("a", 3)]).await;
+    kafka.send_words_at(&app, &[("a", 3)]).await;
     let windows = app.store::<String, i64>("counts").expect("restored").all_windows(..).expect("windows");
     assert_eq!(windows.map(|window| window.expect("read").value).collect::<Vec<_>>(), [3, 1]);
 }
@@ -69,7 +69,7 @@ async fn a_changelog_that_deletes_what_its_store_needs_gets_a_warning() {
         words.window(Tumbling::of(10.millis())).count(Store::named("kept").retention(100_000.days()));
     });
     let app = running(streams.property("repartition.purge.interval.ms", 20)).await;
-    kafka.say_at(&app, &[("a", 1)]).await;
+    kafka.send_words_at(&app, &[("a", 1)]).await;
     let warnings = || app.tasks().into_iter().flat_map(|task| task.warnings).collect::<Vec<_>>();
     wait_until_async("the warnings", async || warnings().len() >= 2).await;
     let [table, windows] = &warnings()[..] else { panic!("{:?}", warnings()) };
@@ -83,7 +83,7 @@ async fn a_repartition_topic_is_given_up_only_without_unprocessed_records() {
     let app = running(kafka.streams(word_count)).await;
     app.stop().await.expect("stopped");
     // The group has no offset for this record's partition.
-    kafka.say_to(REPARTITION, "a").await;
+    kafka.send_words_to(REPARTITION, "a").await;
     assert_says(&refusal(kafka.streams(count_by_key)).await, "app-counts-repartition-0 has records from offset 0 on");
 
     let app = running(kafka.streams(word_count)).await;
@@ -108,7 +108,7 @@ async fn records_that_a_group_without_a_topology_has_left_are_given_up_by_deleti
     let kafka = Fixture::new(1).await;
     // This is what Java's classic group leaves.
     kafka.create(REPARTITION, 1, &[]).await;
-    kafka.say_to(REPARTITION, "a b").await;
+    kafka.send_words_to(REPARTITION, "a b").await;
     let offsets = [(TopicPartition::new(REPARTITION, 0), 1.into())].into();
     kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));
     assert_says(&refusal(kafka.streams(count_by_key)).await, "from offset 1 on");
@@ -159,7 +159,7 @@ async fn the_handler_skips_exactly_the_results_that_the_topic_refuses_now() {
 async fn records_whose_commit_is_under_way_are_not_taken_for_unprocessed() {
     let kafka = Fixture::new(1).await;
     kafka.create(REPARTITION, 1, &[]).await;
-    kafka.say_to(REPARTITION, "a b").await;
+    kafka.send_words_to(REPARTITION, "a b").await;
     let at = |offset: i64| [(TopicPartition::new(REPARTITION, 0), offset.into())].into();
     kafka.admin.alter_group_offsets("app", &at(1)).await.into_values().for_each(|set| set.expect("set"));
     let config = ClientConfig::builder(ClientKind::Producer).property("bootstrap.servers", kafka.broker.address());

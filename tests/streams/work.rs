@@ -83,7 +83,7 @@ async fn a_record_does_not_overtake_a_row_that_was_written_while_the_task_was_no
     kafka.read("out", 100).await;
     app.pause();
     for (topic, word) in [("known", "a"), ("known", "b"), ("words", "b")] {
-        kafka.say_to(topic, word).await;
+        kafka.send_words_to(topic, word).await;
         // The first row's response waits, so the reader fetches only the stream.
         tokio::time::sleep(Duration::from_millis(150)).await;
     }
@@ -97,7 +97,7 @@ async fn a_global_table_is_complete_before_the_first_record_and_stays_up_to_date
     kafka.create("known", 3, &[]).await;
     kafka.create("out", 1, &[]).await;
     kafka.say("a b c x").await;
-    kafka.say_to("known", "a b c").await;
+    kafka.send_words_to("known", "a b c").await;
     let joined = |app: &Topology| {
         let known = app.global_table(Topic::<String, String>::new("known"), "known");
         app.stream(WORDS).join_global(&known, |(), word| Some(word.clone()), |_, known| known.to_uppercase()).to(OUT);
@@ -105,7 +105,7 @@ async fn a_global_table_is_complete_before_the_first_record_and_stays_up_to_date
     let streams = || kafka.streams(joined).property("statestore.memory.max.bytes", 1);
     let app = running(streams()).await;
     assert_eq!(kafka.texts("out", 3).await, ["A", "B", "C"]);
-    kafka.say_to("known", "x").await;
+    kafka.send_words_to("known", "x").await;
     wait_until_async("the new row", async || {
         app.store::<String, String>("known").and_then(|rows| rows.get(&"x".into())) == Ok(Some("x".into()))
     })

@@ -116,7 +116,7 @@ impl Cluster {
                 scope.spawn(move || node.process = Some(Broker::start_command(&mut command)));
             }
         });
-        self.spread_metadata();
+        self.sync_metadata();
     }
 
     /// Returns a node's process, to kill, pause or stop it. The cluster no longer waits for it.
@@ -146,7 +146,7 @@ impl Cluster {
     }
 
     /// Waits until every running broker has the metadata that any of them has now.
-    pub fn spread_metadata(&self) {
+    pub fn sync_metadata(&self) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         // The caller may be inside a runtime, where it cannot block on another one.
         std::thread::scope(|scope| drop(scope.spawn(move || runtime.block_on(self.await_same_metadata()))));

@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::common::inert;
+use ottla::common::escape;
 use ottla::protocol::batch::TimestampType;
 use ottla_record_tools::query::Query;
 use ottla_record_tools::readable::{self, Layout};
@@ -13,7 +13,7 @@ fuzz_target!(|bytes: &[u8]| {
     let mut lines = bytes.splitn(2, |byte| *byte == b'\n');
     let (filter, value) = (String::from_utf8_lossy(lines.next().unwrap_or_default()), lines.next());
     readable::pieces(value.unwrap_or_default(), Layout::Indented, &mut |_, _| {});
-    readable::pieces(value.unwrap_or_default(), Layout::OneLine, &mut |_, text| assert!(!text.contains(inert::is_obeyed)));
+    readable::pieces(value.unwrap_or_default(), Layout::OneLine, &mut |_, text| assert!(!text.contains(escape::is_terminal_control)));
     let (Ok(mut some), Ok(mut all)) = (Query::selection(&filter), Query::selection(&format!(". | {filter}"))) else { return };
     let record = ToPrint {
         topic: "t",

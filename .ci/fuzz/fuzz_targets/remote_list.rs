@@ -3,15 +3,15 @@
 
 use libfuzzer_sys::fuzz_target;
 use ottla_tiered_storage::list::{Retention, SegmentList, View};
-use ottla_tiered_storage::marker::{Marker, Note, Notes};
+use ottla_tiered_storage::marker::{Marker, OwnerRecord, OwnerLog};
 use ottla_tiered_storage::records::Event;
 
 fuzz_target!(|values: Vec<Vec<u8>>| {
-    let (mut list, mut notes) = (SegmentList::default(), Notes::default());
+    let (mut list, mut notes) = (SegmentList::default(), OwnerLog::default());
     for value in values {
         let _ = Marker::parse(&value);
         if let Some((key, value)) = String::from_utf8_lossy(&value).split_once('=') {
-            notes.apply(&Note { key: key.to_owned(), value: Some(value.to_owned()) });
+            notes.apply(&OwnerRecord { key: key.to_owned(), value: Some(value.to_owned()) });
         }
         if let Ok(Some(event)) = Event::decode(value.into()) {
             list.apply(&event);

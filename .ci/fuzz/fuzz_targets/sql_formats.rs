@@ -5,7 +5,7 @@
 use std::sync::{Arc, LazyLock};
 
 use libfuzzer_sys::fuzz_target;
-use ottla_sql_formats::{Format, FormatSpec, Interest, MemoryRegistry, Part, Projection, Sample, Serde, guess};
+use ottla_sql_formats::{Format, FormatSpec, UsedFields, MemoryRegistry, Part, Projection, Sample, Serde, guess};
 use ottla_sql_language::{NoTypes, Value, parse_schema};
 
 const FLAT: &str = "A INT, B STRING, C DECIMAL(9, 2), D BYTES, E DOUBLE, F TIME, G BOOLEAN";
@@ -39,7 +39,7 @@ fuzz_target!(|data: &[u8]| {
         if let Some(found) = guess("t", &sample, None).ok().filter(|_| !sample.is_empty()) {
             let serde = Serde::new(&found.spec, part, &found.columns, None).unwrap();
             assert_eq!(serde.read("t", data).map(drop), Ok(()));
-            let interest = Interest { has_star: true, ..Interest::default() };
+            let interest = UsedFields { has_star: true, ..UsedFields::default() };
             let mut projection = Projection::new(&found, &vec![true; found.columns.len()], &interest, |_| false);
             if let Err(error) = projection.read(data, &mut vec![Value::Null; found.columns.len()]) {
                 assert!(error.is_skippable(), "{error}");

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use ottla_wire::protocol::api_key::{Api, ApiKey};
 use ottla_wire::protocol::codec::Request;
 
-type Ask = dyn Fn(Api) -> Result<(), String> + Send + Sync;
-type Meet = dyn Fn(Option<&str>, Vec<String>) + Send + Sync;
+type CheckFn = dyn Fn(Api) -> Result<(), String> + Send + Sync;
+type OnClusterFn = dyn Fn(Option<&str>, Vec<String>) + Send + Sync;
 
 /// A callback that runs before each modifying request. An error from it blocks the request.
 #[derive(Clone)]
 pub struct ChangeGuard {
-    ask: Arc<Ask>,
-    meet: Option<Arc<Meet>>,
+    ask: Arc<CheckFn>,
+    meet: Option<Arc<OnClusterFn>>,
     /// The modifying API that this kind of client always needs, if any.
     purpose: Option<ApiKey>,
 }
@@ -133,7 +133,7 @@ mod tests {
     use ottla_wire::protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest};
 
     #[test]
-    fn only_what_changes_something_is_asked_about() {
+    fn guard_checks_only_modifying_requests() {
         let guard = ChangeGuard::new(|api| Err(api.name().to_owned()));
         assert_eq!(guard.check(&MetadataRequest::default(), 12), Ok(()));
         assert_eq!(guard.check(&DeleteTopicsRequest::default(), 6), Err("DeleteTopics".to_owned()));

@@ -65,7 +65,7 @@ mod reachability;
 pub mod retry;
 pub mod share_consumer;
 #[doc(hidden)]
-pub mod troubles;
+pub mod outage_log;
 
 pub use admin::Admin;
 pub use cluster::Cluster;

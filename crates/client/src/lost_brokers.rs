@@ -15,14 +15,14 @@ use super::reachability::Reachability;
 pub type LostBrokers = BTreeMap<String, String>;
 
 #[derive(Default)]
-pub(super) struct Losses {
+pub(super) struct LostBrokerTracker {
     now: watch::Sender<LostBrokers>,
     /// Notified when a connection ends unexpectedly.
     pub(super) broken: Notify,
     pub(super) reachability: Arc<Reachability>,
 }
 
-impl Losses {
+impl LostBrokerTracker {
     pub(super) fn subscribe(&self) -> watch::Receiver<LostBrokers> {
         self.now.subscribe()
     }

@@ -280,13 +280,13 @@ mod tests {
     }
 
     #[test]
-    fn epochs_of_old_brokers_are_not_believed() {
+    fn leader_epochs_from_old_brokers_are_ignored() {
         let metadata = Metadata::default().updated(&response(5, 1), 8, false).updated(&response(4, 2), 8, false);
         assert_eq!(metadata.leader(&TopicPartition::new("t", 0)), Some((2, -1)));
     }
 
     #[test]
-    fn a_leader_without_an_address_is_none() {
+    fn leader_without_address_is_treated_as_unknown() {
         let metadata = Metadata::default().updated(&response(5, 9), 12, false);
         assert_eq!(metadata.leader(&TopicPartition::new("t", 0)), None);
     }

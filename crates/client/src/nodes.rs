@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials, Disconnect, RequestError};
 use super::pool::{self, connect_any};
-use super::troubles::Troubles;
+use super::outage_log::OutageLog;
 
 /// The minimum interval between warnings about failed inter-node authentication.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -61,7 +61,7 @@ pub struct NodeConnections {
     options: ConnectionOptions,
     credentials: NodeCredentials,
     warned_at: Mutex<Option<Instant>>,
-    unreachable: Troubles,
+    unreachable: OutageLog,
     slots: Mutex<HashMap<(Purpose, String, u16), Slot>>,
 }
 
@@ -72,7 +72,7 @@ impl NodeConnections {
     }
 
     pub fn with_credentials(options: ConnectionOptions, credentials: NodeCredentials) -> NodeConnections {
-        NodeConnections { options, credentials, warned_at: Mutex::default(), unreachable: Troubles::default(), slots: Mutex::default() }
+        NodeConnections { options, credentials, warned_at: Mutex::default(), unreachable: OutageLog::default(), slots: Mutex::default() }
     }
 
     /// Returns the open connection to `host:port` for this purpose, or makes one.
@@ -100,7 +100,7 @@ impl NodeConnections {
                 self.unreachable.succeeded((&server.0, server.1));
                 Ok(connection)
             }
-            Err(failures) if failures.failures.iter().any(is_about_security) => Err(self.warned(failures)),
+            Err(failures) if failures.failures.iter().any(is_security_failure) => Err(self.warned(failures)),
             Err(failures) => {
                 self.unreachable.failed((&server.0, server.1), format!("this node {failures}"));
                 Err(failures)
@@ -132,6 +132,6 @@ impl NodeConnections {
 }
 
 /// Returns whether the node is up, but TLS or SASL failed.
-fn is_about_security(failure: &ConnectFailure) -> bool {
+fn is_security_failure(failure: &ConnectFailure) -> bool {
     matches!(failure.error, ConnectError::Disconnected(Disconnect::Authentication(_) | Disconnect::AnswersTls | Disconnect::Io(_)))
 }

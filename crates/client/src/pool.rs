@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::config::ClientConfig;
 use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials};
 use super::dns::resolve;
-use super::lost_brokers::Losses;
+use super::lost_brokers::LostBrokerTracker;
 use super::metadata::Broker;
 use super::retry::Backoff;
 use crate::boxed::Boxed;
@@ -87,8 +87,8 @@ impl Slots {
         self.0.lock()
     }
 
-    fn contact(&self, broker: i32) -> Contact {
-        let mut contact = Contact::default();
+    fn contact(&self, broker: i32) -> BrokerConnections {
+        let mut contact = BrokerConnections::default();
         for use_ in [Use::General, Use::Coordinator, Use::Fetch] {
             let slot = self.lock().get(&(broker, use_)).map(|slot| (slot.connection.clone(), slot.timed_out_at));
             let Some((connection, earlier)) = slot else { continue };
@@ -100,20 +100,20 @@ impl Slots {
 }
 
 #[derive(Default)]
-struct Contact {
+struct BrokerConnections {
     open: Vec<(Use, Connection)>,
     timed_out_at: Option<Instant>,
 }
 
-impl Contact {
-    fn is_in_doubt(&self, connection: &Connection) -> bool {
+impl BrokerConnections {
+    fn is_suspect(&self, connection: &Connection) -> bool {
         self.timed_out_at.is_some_and(|at| !connection.has_answered_since(at))
     }
 
     /// Closes the connection for `use_` if it is suspect, and otherwise returns it.
-    fn close_if_in_doubt(&self, use_: Use) -> Option<&Connection> {
+    fn close_if_suspect(&self, use_: Use) -> Option<&Connection> {
         let (_, connection) = self.open.iter().find(|(it, _)| *it == use_)?;
-        if self.is_in_doubt(connection) {
+        if self.is_suspect(connection) {
             connection.close();
             return None;
         }
@@ -123,13 +123,13 @@ impl Contact {
 
 /// A broker's rank for a request that any broker can serve. Lower is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Standing {
+pub(super) enum BrokerRank {
     /// The broker is responsive, and this many requests are ahead of a new one.
     InUse(usize),
     Throttling,
     Unused,
     /// The broker has timed out, and has not responded since.
-    Silent,
+    Unresponsive,
 }
 
 pub(super) struct Pool {
@@ -141,7 +141,7 @@ pub(super) struct Pool {
     /// `None` disables the idle timeout.
     max_idle: Option<Duration>,
     slots: Arc<Slots>,
-    losses: Arc<Losses>,
+    losses: Arc<LostBrokerTracker>,
 }
 
 impl Pool {
@@ -166,7 +166,7 @@ impl Pool {
         &self.credentials
     }
 
-    pub(super) fn losses(&self) -> Arc<Losses> {
+    pub(super) fn losses(&self) -> Arc<LostBrokerTracker> {
         Arc::clone(&self.losses)
     }
 
@@ -252,12 +252,12 @@ impl Pool {
 
     fn keep(&self, place: (i32, Use), server: &(String, u16), connection: Connection) {
         self.losses.found(&text(server));
-        let ended = connection.attend(self.max_idle);
+        let ended = connection.watch_close(self.max_idle);
         let (losses, slots) = (Arc::clone(&self.losses), Arc::downgrade(&self.slots));
         tokio::spawn(async move {
             if ended.await {
                 if let Some(slots) = slots.upgrade() {
-                    slots.contact(place.0).close_if_in_doubt(Use::General);
+                    slots.contact(place.0).close_if_suspect(Use::General);
                 }
                 losses.broken.notify_one();
             }
@@ -273,15 +273,15 @@ impl Pool {
 
     /// Ranks a broker. Closes its general connection if that is suspect, because reconnecting shows
     /// quickly whether the broker responds.
-    pub(super) fn standing(&self, broker: i32) -> Standing {
+    pub(super) fn standing(&self, broker: i32) -> BrokerRank {
         let contact = self.slots.contact(broker);
-        if let Some(general) = contact.close_if_in_doubt(Use::General) {
-            return if general.throttled_until().is_some() { Standing::Throttling } else { Standing::InUse(general.in_flight()) };
+        if let Some(general) = contact.close_if_suspect(Use::General) {
+            return if general.throttled_until().is_some() { BrokerRank::Throttling } else { BrokerRank::InUse(general.in_flight()) };
         }
         match contact.timed_out_at {
-            _ if contact.open.iter().any(|(_, connection)| !contact.is_in_doubt(connection)) => Standing::InUse(0),
-            Some(_) => Standing::Silent,
-            None => Standing::Unused,
+            _ if contact.open.iter().any(|(_, connection)| !contact.is_suspect(connection)) => BrokerRank::InUse(0),
+            Some(_) => BrokerRank::Unresponsive,
+            None => BrokerRank::Unused,
         }
     }
 
@@ -289,8 +289,8 @@ impl Pool {
     /// to its successor. Fetches stay, because they are for the broker as a leader.
     pub(super) fn give_up_coordinator(&self, broker: i32) {
         let contact = self.slots.contact(broker);
-        contact.close_if_in_doubt(Use::General);
-        contact.close_if_in_doubt(Use::Coordinator);
+        contact.close_if_suspect(Use::General);
+        contact.close_if_suspect(Use::Coordinator);
     }
 
     pub(super) fn close(&self) {
@@ -310,7 +310,7 @@ impl Drop for Pool {
 
 /// Returns the result of the first attempt that succeeds, or all errors. Each attempt starts when
 /// the one before has failed, or has not succeeded within [`STAGGER`].
-pub(super) async fn first_of<T, E, F>(attempts: impl IntoIterator<Item = F>) -> Result<T, Vec<E>>
+pub(super) async fn first_success<T, E, F>(attempts: impl IntoIterator<Item = F>) -> Result<T, Vec<E>>
 where
     F: Future<Output = Result<T, E>> + Send + 'static,
     T: Send + 'static,
@@ -447,7 +447,7 @@ pub(super) async fn await_address(servers: &[(String, u16)], limit: Duration, pa
             }
         });
     }
-    first_of(lookups).await.map_err(|failures| ConnectFailures { failures })
+    first_success(lookups).await.map_err(|failures| ConnectFailures { failures })
 }
 
 /// Returns `host:port`, with brackets around an IPv6 address.

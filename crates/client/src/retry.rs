@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_to_the_limit_and_stay_near_their_size() {
+    fn backoff_grows_to_its_maximum_with_bounded_jitter() {
         let backoff = Backoff::new(Duration::from_millis(100), Duration::from_millis(1000));
         for (failures, expected) in [(0, 100), (1, 200), (2, 400), (3, 800), (40, 1000)] {
             let pause = backoff.pause(failures).as_millis();
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_told_apart() {
+    fn errors_map_to_their_recovery() {
         assert_eq!(recovery(ErrorCode::NotLeaderOrFollower), Recovery::RefreshMetadata);
         assert_eq!(recovery(ErrorCode::NotCoordinator), Recovery::FindCoordinator);
         assert_eq!(recovery(ErrorCode::CoordinatorLoadInProgress), Recovery::Retry);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_client::cluster::AutoCreate;
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::{Admin, TopicPartition};
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::topic_name;
 use ottla_wire::internal::sync::Mutex;
 use serde_json::Value;
@@ -106,7 +106,7 @@ pub(crate) struct Events(pub(crate) mpsc::Sender<Bytes>);
 
 impl Events {
     /// Returns whether an event can be sent without waiting.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.0.capacity() > 0
     }
 

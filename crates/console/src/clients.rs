@@ -12,19 +12,19 @@ use ottla_client::conn::AuthenticationError;
 use ottla_client::{Admin, ChangeGuard, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, Cluster, Consumer, Producer, Profile};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Registry, RegistryConfig, URL, USER_INFO};
-use ottla_service::cluster_users::{LOGIN_HOLDS, mechanisms, with_login};
+use ottla_service::cluster_users::{LOGIN_CACHE_TTL, mechanisms, with_login};
 use ottla_sql_topics::consumer_config;
 use ottla_wire::common::clock::SystemClock;
 use tokio::sync::{Mutex, OnceCell, Semaphore};
 
 use crate::problem::{Cause, Problem, Result};
-use crate::rest::{Changing, Rest};
+use crate::rest::{WriteAccess, Rest};
 use crate::settings::{Credentials, Properties, Service, Settings};
 
 const CLIENT_ID: &str = "ottla-console";
 const READ_ONLY: &str = "this console is read-only";
 /// How long a request waits for the password recheck, so that it does not hang in an outage.
-const LOGIN_PATIENCE: Duration = Duration::from_secs(1);
+const LOGIN_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of concurrent ad-hoc queries per principal.
 const MAX_QUERIES: usize = 2;
 
@@ -43,7 +43,7 @@ pub(crate) struct Clients {
     sql: Option<Rest>,
 }
 
-pub(crate) fn registry_at(service: &Service, login: Option<&Credentials>) -> std::result::Result<Registry, SerdesError> {
+pub(crate) fn registry_client(service: &Service, login: Option<&Credentials>) -> std::result::Result<Registry, SerdesError> {
     let mut properties: Properties = service.trust.iter().map(|(key, value)| (format!("schema.registry.{key}"), value.clone())).collect();
     properties.extend([(URL.to_owned(), service.url.clone()), ("max.retries".to_owned(), "1".to_owned())]);
     if let Some(Credentials { user, password }) = login {
@@ -62,7 +62,7 @@ impl Clients {
     /// Returns a user's clients, before anybody has checked the password.
     pub(crate) fn of_user(settings: &Arc<Settings>, login: &Credentials, mechanism: &str) -> Result<Clients> {
         let of_user =
-            |(own, service): &(Registry, Service)| registry_at(service, Some(login)).map(|it| it.ignoring_rules(own.ignores_rules()));
+            |(own, service): &(Registry, Service)| registry_client(service, Some(login)).map(|it| it.ignoring_rules(own.ignores_rules()));
         let registry = settings.registry.as_ref().map(of_user).transpose()?;
         Ok(Clients::new(settings, Some(login.clone()), with_login(&settings.client, &login.user, &login.password, mechanism), registry))
     }
@@ -109,7 +109,7 @@ impl Clients {
     /// Rechecks the password on a new connection, because brokers do not revoke existing ones.
     pub(crate) async fn check_login(&self) -> Result<()> {
         let mut checked = self.login_checked.lock().await;
-        if self.login.is_some() && checked.elapsed() > LOGIN_HOLDS {
+        if self.login.is_some() && checked.elapsed() > LOGIN_CACHE_TTL {
             let (config, is_revoked) = (self.config(ClientKind::Admin, &[])?, Arc::clone(&self.is_revoked));
             let check = tokio::spawn(async move {
                 match Cluster::connect(&config, CLIENT_ID).await {
@@ -119,7 +119,7 @@ impl Clients {
                     }
                 }
             });
-            let _ = tokio::time::timeout(LOGIN_PATIENCE, check).await;
+            let _ = tokio::time::timeout(LOGIN_CHECK_TIMEOUT, check).await;
             *checked = Instant::now();
         }
         if self.is_revoked() { Err(Cause::Login.because("the brokers no longer accept your password")) } else { Ok(()) }
@@ -212,9 +212,9 @@ impl Clients {
         Ok(rest)
     }
 
-    pub(crate) async fn changing<'a>(&self, rest: &'a Rest) -> Result<Changing<'a>> {
+    pub(crate) async fn changing<'a>(&self, rest: &'a Rest) -> Result<WriteAccess<'a>> {
         self.allow_service_change().await?;
-        Ok(Changing(rest))
+        Ok(WriteAccess(rest))
     }
 
     pub(crate) fn require_connectors_allowed(&self) -> Result<()> {

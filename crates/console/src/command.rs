@@ -98,11 +98,11 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
         session.warn(notice);
     }
     session.warn_of_secrets(&options);
-    session.limit_waits(options.wait_limit()?);
+    session.set_wait_limit(options.wait_limit()?);
     ottla_security::allow_commands();
     loggers::start(LogFormat::Text, std::io::stderr).map_err(anyhow::Error::msg)?;
     let mut others = Vec::new();
-    for words in words_of_clusters(session, &options, words)? {
+    for words in args_per_cluster(session, &options, words)? {
         let own = Options::parse(command(), &words, false)?;
         session.choose(&own);
         let settings = read(session, &own, words)?;
@@ -132,7 +132,7 @@ async fn serve(settings: Settings, others: Vec<Settings>, until_stdin_ends: bool
 }
 
 /// Returns the command line of each cluster, as if it were the only one.
-fn words_of_clusters(session: &Session, options: &Options, words: Vec<String>) -> Result<Vec<Vec<String>>, Usage> {
+fn args_per_cluster(session: &Session, options: &Options, words: Vec<String>) -> Result<Vec<Vec<String>>, Usage> {
     const VARIABLE: &str = "KAFKA_SCHEMA_REGISTRY_URL";
     let named = options.values("profile");
     let profiles: Vec<&str> = (0..named.len()).filter(|at| !named[at + 1..].contains(&named[*at])).map(|at| named[at]).collect();
@@ -230,7 +230,7 @@ fn cluster(session: &mut Session, options: &Options) -> anyhow::Result<Profile> 
 fn service_guard(session: &Session, words: Vec<String>) -> ServiceGuard {
     let variables = session.variables().clone();
     Box::new(move |cluster_id| {
-        let mut session = Session::unheard(variables.clone());
+        let mut session = Session::for_test(variables.clone());
         session.choose(&Options::parse(command(), &words, false).map_err(|usage| usage.0)?);
         profile::allows_service_change(&session, cluster_id, "its services").map_err(|error| error.to_string())
     })

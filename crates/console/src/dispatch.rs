@@ -8,9 +8,9 @@ use hyper::{HeaderMap, Request, Response};
 use ottla_cli::exit::excerpt;
 use ottla_connect_cli::internal::encoded;
 use ottla_service::caller::Caller;
-use ottla_service::cluster_users::LOGIN_HOLDS;
+use ottla_service::cluster_users::LOGIN_CACHE_TTL;
 use ottla_service::streamed::continue_body;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -22,7 +22,7 @@ use crate::problem::{Cause, Problem, Result};
 use crate::routes::{Handler, Route};
 use crate::sessions::{Sessions, Visitor};
 use crate::settings::Login;
-use crate::turns::{Taker, Turns};
+use crate::permits::{PermitOwner, Permits};
 use crate::work::{Local, Work};
 
 /// A file of 16 MB grows when it becomes a string of JSON.
@@ -37,10 +37,10 @@ pub(crate) struct Dispatcher {
     /// The sessions of each cluster. The first cluster is the default.
     clusters: Vec<Sessions>,
     work: Work,
-    requests: Turns,
-    scans: Turns,
+    requests: Permits,
+    scans: Permits,
     /// Live views have a separate limit, because they never end by themselves.
-    live_views: Turns,
+    live_views: Permits,
 }
 
 fn response(body: impl Into<Bytes>, headers: &[(HeaderName, &str)]) -> Response<Bytes> {
@@ -85,8 +85,8 @@ fn parse(route: &Route, body: &[u8]) -> Result<Value> {
 
 impl Dispatcher {
     pub(crate) fn new(clusters: Vec<Sessions>, work: Work) -> Dispatcher {
-        let (scans, live_views) = (Turns::new(MAX_STREAMS, "scans"), Turns::new(MAX_STREAMS, "live views and SQL queries"));
-        Dispatcher { clusters, work, requests: Turns::new(MAX_REQUESTS, "requests"), scans, live_views }
+        let (scans, live_views) = (Permits::new(MAX_STREAMS, "scans"), Permits::new(MAX_STREAMS, "live views and SQL queries"));
+        Dispatcher { clusters, work, requests: Permits::new(MAX_REQUESTS, "requests"), scans, live_views }
     }
 
     fn cluster(&self, headers: &HeaderMap) -> Result<&Sessions> {
@@ -107,7 +107,7 @@ impl Dispatcher {
         let visitor = visitor.ok_or_else(|| not_logged_in(sessions))?;
         visitor.sampler.clients.check_login().await?;
         let call = Call::new(parse(route, request.body())?, visitor.sampler);
-        let taker = taker(&call, &caller, request.headers());
+        let taker = permit_owner(&call, &caller, request.headers());
         drop(request);
         if let Handler::Stream(stream) = route.handler {
             let turns = if call.body["from"] == "live" || route.name == "sql/query" { &self.live_views } else { &self.scans };
@@ -121,7 +121,7 @@ impl Dispatcher {
                     let logged_out = async { visitor.session?.changed().await.err() };
                     let revoked = async {
                         loop {
-                            tokio::time::sleep(LOGIN_HOLDS / 4).await;
+                            tokio::time::sleep(LOGIN_CACHE_TTL / 4).await;
                             call.clients().check_login().await?;
                         }
                     };
@@ -153,7 +153,7 @@ impl Dispatcher {
             })
         });
         if is_change {
-            self.work.start_whole(make)
+            self.work.start_uncancellable(make)
         } else {
             self.work.start(make)
         }
@@ -214,13 +214,13 @@ fn not_logged_in(sessions: &Sessions) -> Problem {
     if sessions.settings.login == Login::Token { problem.advise("open the link that ottla printed at its start") } else { problem }
 }
 
-fn taker(call: &Call, caller: &Caller, headers: &HeaderMap) -> Taker {
+fn permit_owner(call: &Call, caller: &Caller, headers: &HeaderMap) -> PermitOwner {
     let settings = &call.clients().settings;
     // The session key is verified only in token mode.
     let key = headers.get("x-ottla-key").filter(|_| settings.login == Login::Token).and_then(|key| key.to_str().ok());
     match &call.clients().login {
-        Some(login) => Taker::User(settings.name().to_owned(), login.user.clone()),
-        None => key.map_or_else(|| Taker::Anybody(caller.address()), |key| Taker::Session(key.to_owned())),
+        Some(login) => PermitOwner::User(settings.name().to_owned(), login.user.clone()),
+        None => key.map_or_else(|| PermitOwner::Anybody(caller.address()), |key| PermitOwner::Session(key.to_owned())),
     }
 }
 
@@ -266,7 +266,7 @@ async fn change(route: &Route, call: &Call, caller: &Caller, mut plan: Plan<'_>)
     let profile = settings.profile.as_ref().map(|name| format!("[{name}] ")).unwrap_or_default();
     let line =
         format!("{profile}{} by {principal}, {outcome}: {} (from {})", route.name, excerpt(plan.sentences.join(" ")), caller.address());
-    tracing::info!("{}", inert::line(&line));
+    tracing::info!("{}", escape::line(&line));
     call.sampler.notice_change().await;
     (effect["sentences"], effect["warnings"], effect["isDone"]) = (json!([done?]), json!([]), true.into());
     Ok(effect)

@@ -22,7 +22,7 @@
 
 mod api;
 mod assets;
-mod beside;
+mod colocated;
 mod call;
 mod clients;
 mod command;
@@ -41,9 +41,9 @@ mod server;
 mod sessions;
 mod settings;
 mod snapshot;
-mod turns;
+mod permits;
 mod work;
 
-pub use beside::COMPANION;
+pub use colocated::SERVICE;
 pub use command::{command, main};
 pub use routes::{Kind, ROUTES, Route};

@@ -13,25 +13,25 @@ pub(crate) const DEFAULT_ROWS: usize = 50;
 pub(crate) const MAX_ROWS: usize = 500;
 
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
-pub(crate) enum Key<'a> {
+pub(crate) enum SortKey<'a> {
     /// Sorts last in both directions.
     Unknown,
     Number(f64),
     Text(&'a str),
 }
 
-impl Key<'_> {
-    pub(crate) fn of(number: Option<f64>) -> Key<'static> {
-        number.filter(|number| !number.is_nan()).map_or(Key::Unknown, Key::Number)
+impl SortKey<'_> {
+    pub(crate) fn of(number: Option<f64>) -> SortKey<'static> {
+        number.filter(|number| !number.is_nan()).map_or(SortKey::Unknown, SortKey::Number)
     }
 
-    pub(crate) fn count(count: usize) -> Key<'static> {
-        Key::Number(count as f64)
+    pub(crate) fn count(count: usize) -> SortKey<'static> {
+        SortKey::Number(count as f64)
     }
 }
 
 /// Returns a row's sort key for a column, or `None` if the column is not sortable.
-pub(crate) type Keys<T> = for<'a> fn(&'a T, &str) -> Option<Key<'a>>;
+pub(crate) type Keys<T> = for<'a> fn(&'a T, &str) -> Option<SortKey<'a>>;
 
 pub(crate) struct Page<'a, T> {
     pub(crate) rows: Vec<&'a T>,
@@ -41,7 +41,7 @@ pub(crate) struct Page<'a, T> {
 /// `rows` are in their default order, and the search looks at their field `name`.
 pub(crate) fn page<'a, T>(call: &Call, mut rows: Vec<&'a T>, key: Keys<T>) -> Result<Page<'a, T>> {
     if let Some(search) = call.maybe_text("search")?.map(|search| search.trim().to_lowercase()).filter(|search| !search.is_empty()) {
-        rows.retain(|row| matches!(key(row, "name"), Some(Key::Text(name)) if name.to_lowercase().contains(&search)));
+        rows.retain(|row| matches!(key(row, "name"), Some(SortKey::Text(name)) if name.to_lowercase().contains(&search)));
     }
     let is_descending = call.flag("descending")?;
     if let Some(field) = call.maybe_text("sort")? {
@@ -49,7 +49,7 @@ pub(crate) fn page<'a, T>(call: &Call, mut rows: Vec<&'a T>, key: Keys<T>) -> Re
         let mut keyed = keyed.ok_or_else(|| wrong("sort", "a column of the list"))?;
         keyed.shared_sort_by(|(one, _), (other, _)| {
             let order = one.partial_cmp(other).unwrap_or(Ordering::Equal);
-            (*one == Key::Unknown).cmp(&(*other == Key::Unknown)).then(if is_descending { order.reverse() } else { order })
+            (*one == SortKey::Unknown).cmp(&(*other == SortKey::Unknown)).then(if is_descending { order.reverse() } else { order })
         });
         rows = keyed.into_iter().map(|(_, row)| row).collect();
     } else if is_descending {

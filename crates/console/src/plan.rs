@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use ottla_client::TopicPartition;
 use ottla_tools::internal::keeper::Keeper;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
 use crate::fields::long;
@@ -95,7 +95,7 @@ pub(crate) fn flag(name: &str, value: impl ToString) -> String {
 }
 
 /// Returns "1 topic" or "2 topics".
-pub(crate) fn counted(count: impl ToString, noun: &str) -> String {
+pub(crate) fn pluralize(count: impl ToString, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }

@@ -28,7 +28,7 @@ pub(crate) enum Cause {
 
 impl Cause {
     /// Returns the name, HTTP status and default hint.
-    fn facts(self) -> (&'static str, u16, &'static str) {
+    fn details(self) -> (&'static str, u16, &'static str) {
         match self {
             Cause::Login => ("login", 401, "Log in again."),
             Cause::Denied => ("denied", 403, "Ask an administrator for permission. The Access page shows which ACL applies."),
@@ -44,7 +44,7 @@ impl Cause {
     }
 
     pub(crate) fn because(self, message: impl AsRef<str>) -> Problem {
-        Problem { cause: self, message: sentence(message.as_ref()), advice: self.facts().2.to_owned(), place: None }
+        Problem { cause: self, message: sentence(message.as_ref()), advice: self.details().2.to_owned(), place: None }
     }
 }
 
@@ -85,11 +85,11 @@ impl Problem {
     }
 
     pub(crate) fn status(&self) -> StatusCode {
-        StatusCode::from_u16(self.cause.facts().1).unwrap_or(StatusCode::BAD_REQUEST)
+        StatusCode::from_u16(self.cause.details().1).unwrap_or(StatusCode::BAD_REQUEST)
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        let mut json = json!({"kind": self.cause.facts().0, "message": self.message, "advice": self.advice});
+        let mut json = json!({"kind": self.cause.details().0, "message": self.message, "advice": self.advice});
         if let Some(place) = &self.place {
             json["place"] = json!({"start": place.start, "end": place.end});
         }

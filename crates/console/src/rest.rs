@@ -33,9 +33,9 @@ pub(crate) struct Rest {
 }
 
 /// A handle for mutating requests. Only `Clients` creates it.
-pub(crate) struct Changing<'a>(pub(crate) &'a Rest);
+pub(crate) struct WriteAccess<'a>(pub(crate) &'a Rest);
 
-impl Changing<'_> {
+impl WriteAccess<'_> {
     pub(crate) async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
         self.0.send(method, path, body).await
     }

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use hyper::Method;
-use ottla_service::routes::{self, MAY_CHANGE, Miss, READS};
+use ottla_service::routes::{self, MAY_CHANGE, NoRoute, READS};
 use serde_json::Value;
 
 use crate::api::{access, brokers, configs, connect, groups, overview, produce, records, schemas, sql, topics, transactions};
@@ -74,8 +74,8 @@ static TABLE: LazyLock<Vec<routes::Route<&Route>>> = LazyLock::new(|| {
     ROUTES.iter().map(|route| routes::route("POST", route.name, rules(route), route)).collect()
 });
 
-pub(crate) fn find(method: &Method, path: &str) -> std::result::Result<&'static routes::Route<&'static Route>, Miss> {
-    routes::find(&TABLE, method, &path.strip_prefix("/api/").ok_or(Miss::Path)?.split('/').collect::<Vec<_>>())
+pub(crate) fn find(method: &Method, path: &str) -> std::result::Result<&'static routes::Route<&'static Route>, NoRoute> {
+    routes::find(&TABLE, method, &path.strip_prefix("/api/").ok_or(NoRoute::Path)?.split('/').collect::<Vec<_>>())
 }
 
 macro_rules! route {
@@ -130,7 +130,7 @@ pub static ROUTES: &[Route] = &[
     route!(Read "acls", access::acls, "PAGING topic"),
     route!(Change "acls/create", access::create_acls, "acls"),
     route!(Change "acls/delete", access::delete_acls, "acls"),
-    route!(Read "acls/may", access::may, "principal host operation resourceType name"),
+    route!(Read "acls/may", access::check_access, "principal host operation resourceType name"),
     route!(Read "users", access::users, ""),
     route!(Change "user/set", access::set_user, "user mechanism password"),
     route!(Change "user/delete", access::delete_user, "user mechanism"),

@@ -7,12 +7,12 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use ottla_client::ClientKind;
 use ottla_security::secret::Secret;
-use ottla_service::browsers::{Names, Pages};
-use ottla_service::companion::{Ready, Running};
-use ottla_service::endpoint::{self, Failure, Observed, Pending};
+use ottla_service::browsers::{AllowedHosts, Pages};
+use ottla_service::colocated::{Ready, Running};
+use ottla_service::endpoint::{self, Failure, Monitored, Pending};
 use ottla_service::exposition::{Exposition, Format};
 use ottla_service::http_server::{self, Api, Limits, Listener, Options};
-use ottla_service::routes::{Miss, READS, Rules};
+use ottla_service::routes::{NoRoute, READS, Rules};
 use tokio::sync::oneshot;
 
 use crate::assets;
@@ -60,8 +60,8 @@ pub(crate) async fn start(mut settings: Settings, others: Vec<Settings>, token: 
 fn options(Settings { endpoint, origins, login, .. }: &Settings) -> Options {
     let own = origins.iter().filter_map(|origin| origin.parse::<Uri>().ok()?.host().map(str::to_owned)).chain([endpoint.host.clone()]);
     let pages = Pages { origins: origins.clone(), are_guarded: *login == Login::Password && endpoint.tls.is_some() };
-    let names = Names { own: own.collect(), key: "--origin URL", include_private: false, pages: Some(pages) };
-    let usual = Limits::with_part_of_files(4);
+    let names = AllowedHosts { own: own.collect(), key: "--origin URL", include_private: false, pages: Some(pages) };
+    let usual = Limits::with_fd_fraction(4);
     let limits =
         Limits { connections: usual.connections.min(1000), body_bytes: MAX_BODY_BYTES, all_bodies_bytes: 3 * MAX_BODY_BYTES, ..usual };
     Options { name: "ui", names, logins: None, cors: None, limits }
@@ -94,8 +94,8 @@ impl Console {
         let media_type = request.headers().get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok()?.split(';').next());
         match routes::find(request.method(), path) {
             Ok(route) if media_type == Some("application/json") => return self.dispatcher.answer(route.handler, request).await,
-            Ok(_) | Err(Miss::Method(_)) => return Err(Cause::Invalid.because("the API takes only POST with application/json")),
-            Err(Miss::Path) => {}
+            Ok(_) | Err(NoRoute::Method(_)) => return Err(Cause::Invalid.because("the API takes only POST with application/json")),
+            Err(NoRoute::Path) => {}
         }
         let (media_type, content) =
             assets::file(path).filter(|_| matches!(*request.method(), Method::GET | Method::HEAD)).ok_or_else(unknown)?;
@@ -110,7 +110,7 @@ fn unknown() -> Problem {
 }
 
 /// Adds the headers that every response has.
-fn protected(mut response: Response<Bytes>) -> Response<Bytes> {
+fn with_security_headers(mut response: Response<Bytes>) -> Response<Bytes> {
     let is_page = response.headers().get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
     let policy = HeaderValue::try_from(assets::policy(if is_page { &response.body()[..] } else { &[] }));
     let headers = response.headers_mut();
@@ -129,7 +129,7 @@ fn protected(mut response: Response<Bytes>) -> Response<Bytes> {
 
 impl Api for Console {
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
-        Box::pin(async move { protected(self.route(request).await.unwrap_or_else(|problem| refusal(&problem))) })
+        Box::pin(async move { with_security_headers(self.route(request).await.unwrap_or_else(|problem| refusal(&problem))) })
     }
 
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
@@ -140,7 +140,7 @@ impl Api for Console {
         };
         let mut response = refusal(&cause.because(message));
         *response.status_mut() = status;
-        protected(response)
+        with_security_headers(response)
     }
 
     /// The console has no metrics endpoint, so that path is looked up as a static file too.
@@ -153,7 +153,7 @@ impl Api for Console {
     }
 }
 
-impl Observed for Console {
+impl Monitored for Console {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         Box::pin(async move { Exposition::new(format).into_text() })
     }

@@ -13,16 +13,16 @@ use tokio::sync::watch;
 /// A boxed future that need not be `Send`.
 pub(crate) type Local<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
-type Make = Box<dyn FnOnce() -> Local<'static, ()> + Send>;
+type MakeFuture = Box<dyn FnOnce() -> Local<'static, ()> + Send>;
 
 #[derive(Clone, Default)]
 pub(crate) struct Work(watch::Sender<bool>);
 
 impl Work {
     /// Starts work that ends when the console stops.
-    pub(crate) fn start(&self, make: Make) {
+    pub(crate) fn start(&self, make: MakeFuture) {
         let mut stopping = self.0.subscribe();
-        self.start_whole(Box::new(move || {
+        self.start_uncancellable(Box::new(move || {
             Box::pin(async move {
                 tokio::select! {
                     biased;
@@ -34,7 +34,7 @@ impl Work {
     }
 
     /// Starts work that shutdown waits for.
-    pub(crate) fn start_whole(&self, make: Make) {
+    pub(crate) fn start_uncancellable(&self, make: MakeFuture) {
         let running = self.0.subscribe();
         tokio::task::spawn_blocking(move || {
             Handle::current().block_on(make());

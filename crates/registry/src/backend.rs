@@ -31,7 +31,7 @@ pub(crate) enum WriteError {
 }
 
 /// The exclusive write lock. Once it is held, the store has all records of all earlier writers.
-pub(crate) trait Turn: Send {
+pub(crate) trait WriteLock: Send {
     /// Writes the records in their order, and returns when the store has them.
     fn write(&mut self, records: Vec<Record>) -> Pending<'_, Result<(), WriteError>>;
 }
@@ -41,7 +41,7 @@ pub(crate) trait Backend<S>: Send + Sync {
     fn store(&self) -> &RwLock<S>;
 
     /// Acquires the write lock.
-    fn turn(&self) -> Pending<'_, Result<Box<dyn Turn + '_>, WriteError>>;
+    fn turn(&self) -> Pending<'_, Result<Box<dyn WriteLock + '_>, WriteError>>;
 
     /// Reads the topic to its current end, to see writes that other instances have acknowledged. It
     /// has a short timeout, and concurrent callers share the work.

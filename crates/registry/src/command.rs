@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
-use ottla_service::companion::{Companion, Running, Surroundings};
+use ottla_service::colocated::{ColocatedService, Running, ServiceContext};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_server::BindError;
 use ottla_service::loggers::{self, LogFormat};
@@ -29,7 +29,7 @@ const NAME: &str = "schema-registry";
 const VARIABLES: &str = "SCHEMA_REGISTRY_";
 
 /// The registry for `ottla serve --with`.
-pub const COMPANION: Companion = Companion {
+pub const SERVICE: ColocatedService = ColocatedService {
     name: NAME,
     default_port: DEFAULT_PORT,
     stays_on_localhost: false,
@@ -40,8 +40,8 @@ pub const COMPANION: Companion = Companion {
 };
 
 #[inline(never)]
-fn start_boxed(surroundings: Surroundings) -> Pending<'static, Result<Running, String>> {
-    Box::pin(async { start_beside(surroundings).await.map_err(|error| advised(&error, "--with schema-registry=PORT")) })
+fn start_boxed(context: ServiceContext) -> Pending<'static, Result<Running, String>> {
+    Box::pin(async { start_colocated(context).await.map_err(|error| with_port_hint(&error, "--with schema-registry=PORT")) })
 }
 
 pub fn command() -> Command {
@@ -85,13 +85,13 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     match run(&matches) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let _ = writeln!(std::io::stderr(), "ottla schema-registry: {}", advised(&error, "--port PORT or listeners"));
+            let _ = writeln!(std::io::stderr(), "ottla schema-registry: {}", with_port_hint(&error, "--port PORT or listeners"));
             ExitCode::FAILURE
         }
     }
 }
 
-fn advised(error: &anyhow::Error, port_option: &str) -> String {
+fn with_port_hint(error: &anyhow::Error, port_option: &str) -> String {
     if matches!(error.downcast_ref(), Some(BindError::InUse(_))) {
         format!("{error}; stop it, or choose another port with {port_option}")
     } else {
@@ -155,17 +155,17 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
     Ok(all)
 }
 
-async fn start_beside(surroundings: Surroundings) -> anyhow::Result<Running> {
+async fn start_colocated(context: ServiceContext) -> anyhow::Result<Running> {
     let mut all = BTreeMap::from([
-        (BOOTSTRAP_SERVERS.to_owned(), surroundings.bootstrap_servers.clone()),
-        ("listeners".to_owned(), surroundings.listener()),
+        (BOOTSTRAP_SERVERS.to_owned(), context.bootstrap_servers.clone()),
+        ("listeners".to_owned(), context.listener()),
     ]);
-    if let Some(security) = surroundings.security.clone() {
+    if let Some(security) = context.security.clone() {
         all.extend(security.client.into_iter().map(|(key, value)| (format!("kafkastore.{key}"), value)));
         all.extend(security.tls);
     }
-    for above in [surroundings.variables(NAME, VARIABLES)?, securing::of_java_options(|_| false)?, surroundings.properties.clone()] {
+    for above in [context.variables(NAME, VARIABLES)?, securing::of_java_options(|_| false)?, context.properties.clone()] {
         securing::overlay(&mut all, above)?;
     }
-    server::start(Config::new(all, false, surroundings.users()?)?).await
+    server::start(Config::new(all, false, context.users()?)?).await
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::cluster::CoordinatorKind;
-use ottla_client::internal::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
+use ottla_client::internal::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, NextStep};
 use ottla_client::{ClientError, Cluster, ErrorCode};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
@@ -25,7 +25,7 @@ pub(crate) const ELECTING: &str = "the instances are electing their leader; if t
 /// The error of an assignment if two members have the same URL.
 const DUPLICATE_URLS: i64 = 1;
 /// The pause before a member that was refused tries to join again.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
+const REJOIN_BACKOFF: Duration = Duration::from_secs(1);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -167,17 +167,17 @@ impl GroupProtocol for Candidate {
         "sr"
     }
 
-    fn wait_outside(&mut self) -> BoxFuture<'_, Next> {
+    fn wait_to_join(&mut self) -> BoxFuture<'_, NextStep> {
         let was_refused = matches!(*self.leader.borrow(), Leader::Nobody(_));
         Box::pin(async move {
             if was_refused {
-                sleep(REFUSAL_PAUSE).await;
+                sleep(REJOIN_BACKOFF).await;
             }
-            Next::Join
+            NextStep::Join
         })
     }
 
-    fn on_join_prepare<'a>(&'a mut self, _group: &'a mut Group) -> BoxFuture<'a, Result<(), Next>> {
+    fn on_join_prepare<'a>(&'a mut self, _group: &'a mut Group) -> BoxFuture<'a, Result<(), NextStep>> {
         if !matches!(*self.leader.borrow(), Leader::Nobody(_)) {
             self.leader.send_replace(Leader::Pending);
         }

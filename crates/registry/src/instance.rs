@@ -11,71 +11,71 @@ use ottla_wire::internal::sync::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::backend::{Backend, Record, Turn, WriteError};
+use crate::backend::{Backend, Record, WriteLock, WriteError};
 use crate::election::{ELECTING, Leader};
 use crate::rules::plan::Plan;
 use crate::store::Store;
-use crate::topic::{Stamp, Topic};
-use crate::writer::{RENEWAL, Writer};
+use crate::topic::{EpochSequence, Topic};
+use crate::writer::{NOOP_INTERVAL, Writer};
 
 /// How long a change waits for an election and for the changes before it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WRITE_LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before a request is sent again to a leader that could not be reached.
 const FORWARD_PAUSE: Duration = Duration::from_millis(250);
 /// How long a leader may skip catching up. It is below the session timeout, so a leader that was
 /// paused and replaced catches up before it responds.
-const TRUST: Duration = Duration::from_millis(500);
-const OF_CONNECTION: [HeaderName; 5] = [header::CONNECTION, header::TRANSFER_ENCODING, header::EXPECT, header::UPGRADE, header::TE];
+const CAUGHT_UP_TTL: Duration = Duration::from_millis(500);
+const HOP_BY_HOP_HEADERS: [HeaderName; 5] = [header::CONNECTION, header::TRANSFER_ENCODING, header::EXPECT, header::UPGRADE, header::TE];
 /// The header that carries the target cluster and topic of a forwarded request.
-const MEANT_FOR: &str = "x-schemas-topic";
+const TOPIC_HEADER: &str = "x-schemas-topic";
 
 pub(crate) struct Instance {
     pub(crate) topic: Topic,
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) writer: Mutex<Writer>,
     /// In which term and when this instance has last caught up as the leader.
-    pub(crate) informed: ottla_wire::internal::sync::Mutex<Option<(u64, Instant)>>,
+    pub(crate) last_caught_up: ottla_wire::internal::sync::Mutex<Option<(u64, Instant)>>,
     pub(crate) client: HttpClient,
     /// The URL at which the other instances reach this one.
     pub(crate) url: String,
     pub(crate) cluster_id: String,
 }
 
-struct OwnTurn<'a> {
+struct HeldWriteLock<'a> {
     topic: &'a Topic,
     writer: MutexGuard<'a, Writer>,
-    stamp: Stamp,
+    stamp: EpochSequence,
 }
 
-impl Turn for OwnTurn<'_> {
+impl WriteLock for HeldWriteLock<'_> {
     fn write(&mut self, records: Vec<Record>) -> Pending<'_, Result<(), WriteError>> {
         Box::pin(async move { if records.is_empty() { Ok(()) } else { self.writer.write(self.topic, &mut self.stamp, &records).await } })
     }
 }
 
 impl Instance {
-    /// Writes after each election and every [`RENEWAL`]. That keeps the broker from forgetting the
+    /// Writes after each election and every [`NOOP_INTERVAL`]. That keeps the broker from forgetting the
     /// writers' sequence number, and compaction from erasing a highest id that another registry has
     /// deleted.
     pub(crate) async fn renew(&self) {
         let mut leader = self.leader.clone();
         loop {
             let leads = matches!(*leader.borrow_and_update(), Leader::This { .. });
-            if leads && let Ok(mut turn) = self.take_turn().await {
+            if leads && let Ok(mut turn) = self.acquire_write_lock().await {
                 let marks = Plan::default().into_records(&self.topic.store.read());
                 let _ = turn.write(marks).await;
             }
-            if let Ok(Err(_)) = timeout(RENEWAL, leader.changed()).await {
-                sleep(RENEWAL).await;
+            if let Ok(Err(_)) = timeout(NOOP_INTERVAL, leader.changed()).await {
+                sleep(NOOP_INTERVAL).await;
             }
         }
     }
 
-    async fn take_turn(&self) -> Result<OwnTurn<'_>, WriteError> {
+    async fn acquire_write_lock(&self) -> Result<HeldWriteLock<'_>, WriteError> {
         if let Some(broken) = self.topic.broken() {
             return Err(WriteError::Failed(broken));
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WRITE_LOCK_TIMEOUT;
         let mut leader = self.leader.clone();
         let elected = timeout_at(deadline, leader.wait_for(|leader| *leader != Leader::Pending)).await;
         let term = match elected.ok().and_then(Result::ok).map(|leader| leader.clone()) {
@@ -89,7 +89,7 @@ impl Instance {
         };
         let mut writer = timeout_at(deadline, self.writer.lock()).await.map_err(|_| WriteError::Timeout)?;
         let stamp = writer.settle(&self.topic, term).await?;
-        Ok(OwnTurn { topic: &self.topic, writer, stamp })
+        Ok(HeldWriteLock { topic: &self.topic, writer, stamp })
     }
 
     fn topic_header(&self) -> Option<HeaderValue> {
@@ -98,22 +98,22 @@ impl Instance {
 
     /// Returns whether the request comes from an instance of another registry.
     pub(crate) fn is_misdirected(&self, request: &Request<Bytes>) -> bool {
-        request.headers().get(MEANT_FOR).is_some_and(|meant| self.topic_header().as_ref() != Some(meant))
+        request.headers().get(TOPIC_HEADER).is_some_and(|meant| self.topic_header().as_ref() != Some(meant))
     }
 
     /// Forwards a request. If it cannot be sent, tries the next leader, which may be this instance.
-    async fn pass_on(&self, url: &str, mut request: Request<Bytes>) -> Result<Response<Bytes>, String> {
-        OF_CONNECTION.iter().for_each(|name| _ = request.headers_mut().remove(name));
+    async fn send_to_leader(&self, url: &str, mut request: Request<Bytes>) -> Result<Response<Bytes>, String> {
+        HOP_BY_HOP_HEADERS.iter().for_each(|name| _ = request.headers_mut().remove(name));
         if let Some(topic) = self.topic_header() {
-            request.headers_mut().insert(MEANT_FOR, topic);
+            request.headers_mut().insert(TOPIC_HEADER, topic);
         }
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
-        let (mut url, mut leader, deadline) = (url.to_owned(), self.leader.clone(), Instant::now() + PATIENCE);
+        let (mut url, mut leader, deadline) = (url.to_owned(), self.leader.clone(), Instant::now() + WRITE_LOCK_TIMEOUT);
         loop {
             *request.uri_mut() = format!("{url}{path}").parse().map_err(|_| format!("the leader's URL {url:?} is not valid"))?;
             match self.client.send(request.clone()).await {
                 Ok(mut response) => {
-                    OF_CONNECTION.iter().for_each(|name| _ = response.headers_mut().remove(name));
+                    HOP_BY_HOP_HEADERS.iter().for_each(|name| _ = response.headers_mut().remove(name));
                     return Ok(response);
                 }
                 Err(error) if error.kind == HttpErrorKind::Unreachable && Instant::now() < deadline => {}
@@ -140,8 +140,8 @@ impl Backend<Store> for Instance {
         &self.topic.store
     }
 
-    fn turn(&self) -> Pending<'_, Result<Box<dyn Turn + '_>, WriteError>> {
-        Box::pin(async move { Ok(Box::new(self.take_turn().await?) as Box<dyn Turn + '_>) })
+    fn turn(&self) -> Pending<'_, Result<Box<dyn WriteLock + '_>, WriteError>> {
+        Box::pin(async move { Ok(Box::new(self.acquire_write_lock().await?) as Box<dyn WriteLock + '_>) })
     }
 
     fn catch_up(&self) -> Pending<'_, ()> {
@@ -152,16 +152,16 @@ impl Backend<Store> for Instance {
         Box::pin(async move {
             // The leader wrote all changes of its term itself, so it rarely needs to catch up.
             let now = Instant::now();
-            let informed = *self.informed.lock();
-            let is_informed = informed.is_some_and(|(known, at)| Some(known) == term && now < at + TRUST);
+            let last_caught_up = *self.last_caught_up.lock();
+            let is_informed = last_caught_up.is_some_and(|(known, at)| Some(known) == term && now < at + CAUGHT_UP_TTL);
             if !is_informed && self.topic.catch_up().await {
-                *self.informed.lock() = term.map(|term| (term, now));
+                *self.last_caught_up.lock() = term.map(|term| (term, now));
             }
         })
     }
 
     fn forward<'a>(&'a self, url: &'a str, request: Request<Bytes>) -> Pending<'a, Result<Response<Bytes>, String>> {
-        Box::pin(self.pass_on(url, request))
+        Box::pin(self.send_to_leader(url, request))
     }
 
     fn kafka_cluster_id(&self) -> &str {

@@ -20,4 +20,4 @@ mod store;
 mod topic;
 mod writer;
 
-pub use command::{COMPANION, command, main};
+pub use command::{SERVICE, command, main};

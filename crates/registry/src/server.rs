@@ -10,8 +10,8 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use ottla_client::Cluster;
 use ottla_security::internal::http_client::HttpClient;
-use ottla_service::companion::{Ready, Running};
-use ottla_service::endpoint::{Failure, Observed, Pending};
+use ottla_service::colocated::{Ready, Running};
+use ottla_service::endpoint::{Failure, Monitored, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_service::http_server::{self, Api, Listener};
 use ottla_service::rest_config::listeners::Endpoint;
@@ -64,7 +64,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
         topic,
         leader,
         writer: Mutex::new(Writer::new(config.write_timeout)),
-        informed: ottla_wire::internal::sync::Mutex::new(None),
+        last_caught_up: ottla_wire::internal::sync::Mutex::new(None),
         client: HttpClient::new(config.forwarding_tls, config.forwarding),
         url: identity.url(),
         cluster_id: cluster.metadata().cluster_id.clone().unwrap_or_default(),
@@ -152,14 +152,14 @@ impl Api for Registry {
     }
 }
 
-impl Observed for Registry {
+impl Monitored for Registry {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         let topic = &self.instance.topic;
         let counts = topic.store.read().counts();
         let is_leader = matches!(*self.instance.leader.borrow(), Leader::This { .. });
         let (offset, is_readable) = {
             let progress = topic.progress.borrow();
-            (progress.offset, progress.trouble.is_none())
+            (progress.offset, progress.fetch_error.is_none())
         };
         let mut out = Exposition::new(format);
         out.value("schema_registry_leader", "1 if this instance is the one that writes.", f64::from(is_leader));
@@ -186,8 +186,8 @@ impl Observed for Registry {
     }
 
     fn unready(&self) -> Option<String> {
-        let trouble = self.instance.topic.progress.borrow().trouble.clone();
-        trouble.or_else(|| match &*self.instance.leader.borrow() {
+        let fetch_error = self.instance.topic.progress.borrow().fetch_error.clone();
+        fetch_error.or_else(|| match &*self.instance.leader.borrow() {
             Leader::Pending => Some(ELECTING.to_owned()),
             Leader::Nobody(reason) => Some(reason.clone()),
             Leader::This { .. } | Leader::Other { .. } => None,
@@ -199,7 +199,7 @@ impl Observed for Registry {
             Failure::Accept(error) => warn!("cannot accept a connection: {error}"),
             Failure::Handshake(address, error) => tracing::info!("the TLS handshake with {address} has failed: {error}"),
             Failure::Connection(address, error) => debug!("the connection from {address} has ended: {error}"),
-            Failure::TooLong(address) | Failure::Silent(address) => debug!("closed the stalled connection from {address}"),
+            Failure::TooLong(address) | Failure::Evicted(address) => debug!("closed the stalled connection from {address}"),
         }
     }
 }

@@ -11,7 +11,7 @@ use anyhow::{Context, anyhow, bail};
 use ottla_client::admin::NewTopic;
 use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition};
 use ottla_client::{Cluster, ErrorCode};
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::sync::RwLock;
 use ottla_wire::protocol::batch::{BatchHeader, Record, increment_sequence};
 use tokio::sync::{Mutex, watch};
@@ -23,18 +23,18 @@ use crate::store::Store;
 
 /// The producer id of all writers. It spells "ottla", and lies far above those that brokers give.
 pub(crate) const PRODUCER_ID: i64 = 0x6f74_746c_6100_0000;
-const POLL: Duration = Duration::from_secs(5);
+const FETCH_MAX_WAIT: Duration = Duration::from_secs(5);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// After an attempt to catch up has timed out, look-ups do not wait for another for this long.
 const CATCH_UP_PAUSE: Duration = Duration::from_secs(5);
 /// The number of recent batches kept so that a writer can verify its own write.
 const REMEMBERED_BATCHES: usize = 16;
 /// Further skipped records are only counted, so that a topic full of them does not flood the log.
-const LOGGED_SKIPS: u64 = 100;
+const MAX_LOGGED_SKIPS: u64 = 100;
 
 /// The producer epoch and the first sequence number of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Stamp {
+pub(crate) struct EpochSequence {
     pub(crate) epoch: i16,
     pub(crate) sequence: i32,
 }
@@ -45,11 +45,11 @@ pub(crate) struct Progress {
     /// The offset of the next record.
     pub(crate) offset: i64,
     /// The epoch and sequence that follow the last batch of [`PRODUCER_ID`].
-    pub(crate) next_stamp: Stamp,
+    pub(crate) next_stamp: EpochSequence,
     /// The first offset and the [`digest`] of the last batches of [`PRODUCER_ID`].
     pub(crate) batches: VecDeque<(i64, u64)>,
-    pub(crate) trouble: Option<String>,
-    /// Whether the reader has stopped for good, because of `trouble`.
+    pub(crate) fetch_error: Option<String>,
+    /// Whether the reader has stopped for good, because of `fetch_error`.
     pub(crate) is_broken: bool,
 }
 
@@ -129,36 +129,36 @@ impl Topic {
         let (name, mut failures) = (self.name(), 0_u32);
         loop {
             let start = position.start();
-            match self.read(&mut position, if failures == 0 { POLL } else { Duration::ZERO }).await {
+            match self.read(&mut position, if failures == 0 { FETCH_MAX_WAIT } else { Duration::ZERO }).await {
                 Ok(()) => {
                     if position.start() > start {
                         self.warn_of_deletion(position.start());
                     }
                     if std::mem::take(&mut failures) > 0 {
                         info!("reading the topic {name} again");
-                        self.progress.send_modify(|progress| progress.trouble = None);
+                        self.progress.send_modify(|progress| progress.fetch_error = None);
                     }
                 }
                 Err(ReadError::Unavailable(error)) => {
-                    let trouble = match error.is(ErrorCode::UnknownTopicOrPartition) {
+                    let fetch_error = match error.is(ErrorCode::UnknownTopicOrPartition) {
                         true => format!("the topic {name} does not exist any more"),
                         false => format!("cannot read the topic {name}: {error}"),
                     };
                     // The first failure is often only a change of the partition's leader.
                     if failures == 2 {
-                        warn!("{trouble}; look-ups continue from memory");
+                        warn!("{fetch_error}; look-ups continue from memory");
                     }
-                    self.progress.send_modify(|progress| progress.trouble = Some(trouble));
+                    self.progress.send_modify(|progress| progress.fetch_error = Some(fetch_error));
                     sleep(self.cluster.backoff().pause(failures)).await;
                     failures = failures.saturating_add(1);
                 }
                 Err(broken) => {
-                    let trouble = format!(
+                    let fetch_error = format!(
                         "the topic {name} {broken}. This instance still answers look-ups from memory, but refuses changes, because \
                          ids could be given twice. Save its schemas before you restart it, and then import them"
                     );
-                    error!("{trouble}");
-                    return self.progress.send_modify(|progress| (progress.trouble, progress.is_broken) = (Some(trouble), true));
+                    error!("{fetch_error}");
+                    return self.progress.send_modify(|progress| (progress.fetch_error, progress.is_broken) = (Some(fetch_error), true));
                 }
             }
         }
@@ -173,7 +173,7 @@ impl Topic {
         for record in records {
             let applied = store.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref(), record.offset, record.timestamp);
             if let Err(skip) = applied
-                && self.skipped.fetch_add(1, Ordering::Relaxed) < LOGGED_SKIPS
+                && self.skipped.fetch_add(1, Ordering::Relaxed) < MAX_LOGGED_SKIPS
             {
                 warn!("{}: {skip}", self.name());
             }
@@ -182,7 +182,7 @@ impl Topic {
         self.progress.send_modify(|progress| {
             progress.offset = header.next_offset();
             if header.producer_id == PRODUCER_ID {
-                progress.next_stamp = Stamp { epoch: header.producer_epoch, sequence: increment_sequence(header.last_sequence(), 1) };
+                progress.next_stamp = EpochSequence { epoch: header.producer_epoch, sequence: increment_sequence(header.last_sequence(), 1) };
                 let contents = records.iter().map(|record| (record.key.as_deref().unwrap_or_default(), record.value.as_deref()));
                 if progress.batches.len() == REMEMBERED_BATCHES {
                     progress.batches.pop_front();
@@ -195,7 +195,7 @@ impl Topic {
     /// Returns why the reader has stopped, if it has.
     pub(crate) fn broken(&self) -> Option<String> {
         let progress = self.progress.borrow();
-        progress.trouble.clone().filter(|_| progress.is_broken)
+        progress.fetch_error.clone().filter(|_| progress.is_broken)
     }
 
     /// Waits until the store has all records before `offset`, or the reader has stopped.
@@ -213,7 +213,7 @@ impl Topic {
     /// Like [`Topic::reach_end`], but brief and shared by callers. Returns `true` on success.
     pub(crate) async fn catch_up(&self) -> bool {
         let called = Instant::now();
-        if self.progress.borrow().trouble.is_some() {
+        if self.progress.borrow().fetch_error.is_some() {
             return false;
         }
         let mut last = self.caught_up.lock().await;

@@ -13,7 +13,7 @@
 //!
 //! Compaction keeps the last batch header of each producer that the broker remembers. A broker
 //! forgets a producer after `producer.id.expiration.ms` (a day) and then takes any number, so an
-//! idle leader writes a NOOP every [`RENEWAL`]. If a broker refuses the number that its own log
+//! idle leader writes a NOOP every [`NOOP_INTERVAL`]. If a broker refuses the number that its own log
 //! calls for, a NOOP with the next epoch begins the count again. Nothing else raises the epoch, so
 //! its 16 bits last.
 
@@ -31,9 +31,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::backend::{Record, WriteError};
 use crate::store::records::Key;
-use crate::topic::{PRODUCER_ID, Stamp, Topic, digest};
+use crate::topic::{PRODUCER_ID, EpochSequence, Topic, digest};
 
-pub(crate) const RENEWAL: Duration = Duration::from_secs(600);
+pub(crate) const NOOP_INTERVAL: Duration = Duration::from_secs(600);
 /// The last version of Produce that has a topic's name instead of its id.
 const LAST_BY_NAME: i16 = 12;
 
@@ -57,19 +57,19 @@ impl Writer {
     }
 
     /// Catches up and fences in-flight writes. Returns the epoch and sequence for the next write.
-    pub(crate) async fn settle(&mut self, topic: &Topic, term: u64) -> Result<Stamp, WriteError> {
-        if self.settled.is_none_or(|(settled, at)| settled != term || at.elapsed() >= RENEWAL) {
+    pub(crate) async fn settle(&mut self, topic: &Topic, term: u64) -> Result<EpochSequence, WriteError> {
+        if self.settled.is_none_or(|(settled, at)| settled != term || at.elapsed() >= NOOP_INTERVAL) {
             self.settled = None;
-            timeout(self.timeout, fence(topic, self.timeout)).await.map_err(|_| late(topic))??;
+            timeout(self.timeout, fence(topic, self.timeout)).await.map_err(|_| timeout_error(topic))??;
             self.settled = Some((term, Instant::now()));
         }
         Ok(topic.progress.borrow().next_stamp)
     }
 
     /// Writes the records as one batch, and advances `stamp` past it.
-    pub(crate) async fn write(&mut self, topic: &Topic, stamp: &mut Stamp, records: &[Record]) -> Result<(), WriteError> {
+    pub(crate) async fn write(&mut self, topic: &Topic, stamp: &mut EpochSequence, records: &[Record]) -> Result<(), WriteError> {
         let settled = self.settled.take();
-        match timeout(self.timeout, append(topic, *stamp, records, self.timeout)).await.map_err(|_| late(topic))?? {
+        match timeout(self.timeout, append(topic, *stamp, records, self.timeout)).await.map_err(|_| timeout_error(topic))?? {
             Outcome::Written => {
                 stamp.sequence = increment_sequence(stamp.sequence, i32::try_from(records.len()).unwrap_or(i32::MAX));
                 self.settled = settled.map(|(term, _)| (term, Instant::now()));
@@ -80,9 +80,9 @@ impl Writer {
     }
 }
 
-fn late(topic: &Topic) -> WriteError {
-    let trouble = topic.progress.borrow().trouble.clone();
-    tracing::warn!("a write has timed out{}", trouble.map(|trouble| format!(": {trouble}")).unwrap_or_default());
+fn timeout_error(topic: &Topic) -> WriteError {
+    let fetch_error = topic.progress.borrow().fetch_error.clone();
+    tracing::warn!("a write has timed out{}", fetch_error.map(|fetch_error| format!(": {fetch_error}")).unwrap_or_default());
     WriteError::Timeout
 }
 
@@ -105,12 +105,12 @@ async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
         }
         let next = topic.progress.borrow().next_stamp;
         let exhausted = || WriteError::Failed("the producer epochs of the topic are used up".to_owned());
-        stamp = if next == known { Stamp { epoch: stamp.epoch.checked_add(1).ok_or_else(exhausted)?, sequence: 0 } } else { next };
+        stamp = if next == known { EpochSequence { epoch: stamp.epoch.checked_add(1).ok_or_else(exhausted)?, sequence: 0 } } else { next };
     }
 }
 
 /// Sends a batch until the broker answers, and reads the topic up to the offset in the answer.
-async fn append(topic: &Topic, stamp: Stamp, records: &[Record], limit: Duration) -> Result<Outcome, WriteError> {
+async fn append(topic: &Topic, stamp: EpochSequence, records: &[Record], limit: Duration) -> Result<Outcome, WriteError> {
     let batch = batch(stamp, records).map_err(|error| WriteError::TooLarge(error.to_string()))?;
     let mut failures = 0;
     let offset = loop {
@@ -145,7 +145,7 @@ async fn append(topic: &Topic, stamp: Stamp, records: &[Record], limit: Duration
     Ok(if topic.progress.borrow().batches.contains(&own) { Outcome::Written } else { Outcome::Overtaken })
 }
 
-fn batch(stamp: Stamp, records: &[Record]) -> Result<Bytes, BatchError> {
+fn batch(stamp: EpochSequence, records: &[Record]) -> Result<Bytes, BatchError> {
     let mut builder = BatchBuilder::new(Compression::None).producer(PRODUCER_ID, stamp.epoch, stamp.sequence);
     let now = SystemClock::new().now_ms();
     for record in records {

@@ -10,7 +10,7 @@ use clap::{Arg, ArgAction, Command, value_parser};
 
 use crate::faults::{FAULTS, Fault, TIER_FAULTS};
 use crate::history::{ROUNDS, histories_for_all_pairs};
-use crate::kernel::tracee::become_program;
+use crate::kernel::tracee::exec_traced;
 use crate::load::Task;
 use crate::runs::{self, Options, Seeds, Tiered};
 use crate::world::Programs;
@@ -64,7 +64,7 @@ fn can_tier(ottla: &Path) -> Result<bool> {
 pub fn run() -> Result<bool> {
     let arguments: Vec<OsString> = std::env::args_os().collect();
     match &arguments[1..] {
-        [command, rest @ ..] if command == "launch" => return become_program(rest).map(|()| true),
+        [command, rest @ ..] if command == "launch" => return exec_traced(rest).map(|()| true),
         [command, task] if command == "load" => return serde_json::from_str::<Task>(&task.to_string_lossy())?.run().map(|()| true),
         _ => {}
     }
@@ -89,7 +89,7 @@ pub fn run() -> Result<bool> {
         },
     };
     runs::run(&Options {
-        programs: Programs { ottla, simulator, tells: matches.get_one::<String>("tell").cloned() },
+        programs: Programs { ottla, simulator, log_filter: matches.get_one::<String>("tell").cloned() },
         seeds,
         rounds: number("rounds").unwrap_or(ROUNDS),
         focus,

@@ -14,7 +14,7 @@ use crate::chance::pick;
 
 /// The kinds of files that get damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum FileKind {
     /// A closed segment of a workload topic.
     Segment,
     /// An old segment of a topic that a coordinator loads.
@@ -26,15 +26,15 @@ pub(crate) enum Part {
     Metadata,
 }
 
-impl Part {
+impl FileKind {
     pub(crate) fn is_segment(self) -> bool {
-        matches!(self, Part::Segment | Part::CoordinatorSegment)
+        matches!(self, FileKind::Segment | FileKind::CoordinatorSegment)
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Damage {
-    pub(crate) part: Part,
+    pub(crate) part: FileKind,
     pub(crate) path: PathBuf,
     /// The file's content before and after corruption. For a segment, only up to its last corrupt
     /// batch, because the rest may be truncated and rewritten.
@@ -67,7 +67,7 @@ impl Damage {
 
 /// Returns `sound` with one block zeroed, one bit flipped, or one block or batch that belongs
 /// elsewhere in `log`. The files are small, and so are the blocks.
-pub(crate) fn spoil(sound: &[u8], log: &[u8], has_checksums: bool, random: &mut Random) -> Vec<u8> {
+pub(crate) fn corrupt(sound: &[u8], log: &[u8], has_checksums: bool, random: &mut Random) -> Vec<u8> {
     let mut damaged = sound.to_vec();
     let (at, size) = (random.below(sound.len() as u64) as usize, pick(random, &[64, 128, 512]));
     let block = at / size * size..(at / size * size + size).min(sound.len());
@@ -126,7 +126,7 @@ mod tests {
             batch.finish_vec().expect("a batch")
         };
         let sound: Vec<u8> = (0..10).flat_map(batch).collect();
-        let spoiled = (0..500).map(|seed| spoil(&sound, &sound, true, &mut Random::new(seed)));
+        let spoiled = (0..500).map(|seed| corrupt(&sound, &sound, true, &mut Random::new(seed)));
         let made: Vec<_> = spoiled.filter_map(|content| Some((extent(&sound, &content)?, content))).collect();
         assert!(made.len() > 300, "{}", made.len());
         for ((end, offsets), mut content) in made {
@@ -134,7 +134,7 @@ mod tests {
             let in_order = (0..).zip(valid).take_while(|(offset, batch)| batch.header().base_offset == *offset).count();
             assert_eq!(in_order as i64, *offsets.start());
             let (path, damaged) = (PathBuf::from("0.log"), content[..end].to_vec());
-            let damage = Damage { part: Part::Segment, path, sound: sound[..end].to_vec(), damaged, offsets: None };
+            let damage = Damage { part: FileKind::Segment, path, sound: sound[..end].to_vec(), damaged, offsets: None };
             damage.undo(&damage.path, &mut content);
             assert_eq!(content, sound);
         }

@@ -6,22 +6,22 @@
 use anyhow::Result;
 use ottla_wire::internal::SharedSort;
 
-use crate::ambush::{Ambush, Work};
+use crate::trigger::{FaultTrigger, Work};
 use crate::chance::pick;
-use crate::damage::Part;
+use crate::damage::FileKind;
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::network::{Connection, Host};
 use crate::kernel::{MILLISECOND, ProcessId, SECOND};
 use crate::load::{INPUT, OFFSETS, REMOTE_METADATA, Role, TIERING_TOPICS};
-use crate::operator::{CROWD, Format, TierMode, is_disposable};
+use crate::operator::{WIDE_TOPIC, Format, TierMode, is_disposable};
 use crate::plan::{CONTROLLER_PORT, MIN_INSYNC_REPLICAS, TOPICS};
 use crate::service;
-use crate::store::{Ailment, Illness, STORE};
-use crate::witness::Amnesia;
+use crate::store::{StoreFault, ActiveFault, STORE};
+use crate::checker::DataLoss;
 use crate::world::{World, registered, topics};
 
 /// How long a service manager waits for a node to stop.
-pub(crate) const STOP_PATIENCE_NS: u64 = 20 * SECOND;
+pub(crate) const STOP_TIMEOUT_NS: u64 = 20 * SECOND;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -54,7 +54,7 @@ pub(crate) enum Fault {
     /// The operator deletes a partition's directory on a stopped node.
     DeletedReplica,
     /// A block of a file is zeroed or misplaced, or a bit flips.
-    Damage(Part),
+    Damage(FileKind),
     Isolation,
     CutFromControllers,
     OneWayCut,
@@ -82,7 +82,7 @@ pub(crate) enum Fault {
     MalformedBatches,
     /// A consumer reads all topics from their earliest offsets.
     Latecomer,
-    Store(Ailment),
+    Store(StoreFault),
     /// Tiering is switched off, or on with a backlog, or off and on again.
     Tiering,
     /// Uploads are switched off or on.
@@ -128,12 +128,12 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::EmptyDisk,
     Fault::OldDisk,
     Fault::DeletedReplica,
-    Fault::Damage(Part::Segment),
-    Fault::Damage(Part::CoordinatorSegment),
-    Fault::Damage(Part::Index),
-    Fault::Damage(Part::ProducerSnapshot),
-    Fault::Damage(Part::Checkpoint),
-    Fault::Damage(Part::Metadata),
+    Fault::Damage(FileKind::Segment),
+    Fault::Damage(FileKind::CoordinatorSegment),
+    Fault::Damage(FileKind::Index),
+    Fault::Damage(FileKind::ProducerSnapshot),
+    Fault::Damage(FileKind::Checkpoint),
+    Fault::Damage(FileKind::Metadata),
     Fault::Isolation,
     Fault::CutFromControllers,
     Fault::OneWayCut,
@@ -160,15 +160,15 @@ pub(crate) const FAULTS: &[Fault] = &[
 
 /// The faults that apply only to runs with tiered storage.
 pub(crate) const TIER_FAULTS: &[Fault] = &[
-    Fault::Store(Ailment::Down),
-    Fault::Store(Ailment::Silent),
-    Fault::Store(Ailment::Slow),
-    Fault::Store(Ailment::FlippedBits),
-    Fault::Store(Ailment::ShortReads),
-    Fault::Store(Ailment::FalseNotFound),
-    Fault::Store(Ailment::LostAnswers),
-    Fault::Store(Ailment::LostWrites),
-    Fault::Store(Ailment::NoDeletes),
+    Fault::Store(StoreFault::Down),
+    Fault::Store(StoreFault::Silent),
+    Fault::Store(StoreFault::Slow),
+    Fault::Store(StoreFault::FlippedBits),
+    Fault::Store(StoreFault::ShortReads),
+    Fault::Store(StoreFault::FalseNotFound),
+    Fault::Store(StoreFault::LostAnswers),
+    Fault::Store(StoreFault::LostWrites),
+    Fault::Store(StoreFault::NoDeletes),
     Fault::Ambush(Work::Upload),
     Fault::Ambush(Work::Expiry),
     Fault::Ambush(Work::Rebuild),
@@ -183,7 +183,7 @@ pub(crate) const TIER_FAULTS: &[Fault] = &[
 
 /// Faults that take no node down, and so can recur between the others. Delayed responses have
 /// triple weight, because they make client retries overlap the next fault.
-pub(crate) const HABITS: &[Fault] = &[
+pub(crate) const BACKGROUND_FAULTS: &[Fault] = &[
     Fault::LateAnswers,
     Fault::LateAnswers,
     Fault::LateAnswers,
@@ -200,7 +200,7 @@ pub(crate) const HABITS: &[Fault] = &[
 ];
 
 /// The action that reverts a fault. Disks are identified by machine index and disk index.
-pub(crate) enum Cure {
+pub(crate) enum Revert {
     Start(usize),
     Resume(ProcessId),
     Repair(usize, usize),
@@ -211,7 +211,7 @@ pub(crate) enum Cure {
     /// Restores the network links that were cut to isolate a host.
     Connect(Host, Vec<(Host, Host)>),
     Reset(Vec<Connection>),
-    Store(Illness),
+    Store(ActiveFault),
 }
 
 /// The faults of one round.
@@ -221,20 +221,20 @@ pub(crate) struct Round {
     partition: i32,
     /// An earlier content of each disk.
     old_disks: Vec<Image>,
-    pub(crate) cures: Vec<Cure>,
+    pub(crate) reverts: Vec<Revert>,
 }
 
 impl Round {
     pub(crate) fn new(world: &mut World<'_>, old_disks: Vec<Image>) -> Round {
         let topic = &TOPICS[world.random.below(TOPICS.len() as u64) as usize];
         let partition = world.random.below(topic.partitions as u64) as i32;
-        let mut round = Round { victim: 0, topic: topic.name, partition, old_disks, cures: Vec::new() };
-        round.victim = round.anybody(world);
+        let mut round = Round { victim: 0, topic: topic.name, partition, old_disks, reverts: Vec::new() };
+        round.victim = round.pick_machine(world);
         round
     }
 
     /// Returns the partition's leader, the active controller or any machine.
-    fn anybody(&self, world: &mut World<'_>) -> usize {
+    fn pick_machine(&self, world: &mut World<'_>) -> usize {
         let chosen = match world.random.below(4) {
             0 | 1 => leader_of(world, (self.topic, self.partition)),
             2 => active_controller(world),
@@ -244,8 +244,8 @@ impl Round {
         chosen.filter(|index| all.contains(index)).unwrap_or_else(|| pick(&mut world.random, &all))
     }
 
-    pub(crate) fn inflict(&mut self, world: &mut World<'_>, fault: Fault) -> Result<()> {
-        let mut index = if world.random.one_in(4) { self.anybody(world) } else { self.victim };
+    pub(crate) fn inject(&mut self, world: &mut World<'_>, fault: Fault) -> Result<()> {
+        let mut index = if world.random.one_in(4) { self.pick_machine(world) } else { self.victim };
         // Only the active controller can have an uncommitted metadata tail to truncate, and only a
         // controller can bootstrap another cluster.
         if matches!(fault, Fault::Ambush(Work::Truncation | Work::Installation) | Fault::MissingDisk) && world.random.one_in(2) {
@@ -256,7 +256,7 @@ impl Round {
             index = leader_of(world, self.tiered_partition(world, work == Work::Expiry)).unwrap_or(index);
         }
         let (host, node_id) = (world.machines[index].host, world.machines[index].node_id);
-        world.tell("fault", &format!("{fault:?} at node {host}, {}-{}", self.topic, self.partition));
+        world.log_event("fault", &format!("{fault:?} at node {host}, {}-{}", self.topic, self.partition));
         let mut everybody = in_service(world);
         world.random.shuffle(&mut everybody);
         everybody.shared_sort_by_key(|&other| other == index);
@@ -284,15 +284,15 @@ impl Round {
                 self.bring_down(world, Fault::Stop, index)?;
                 world.start(index)?;
                 linger(world)?;
-                world.stop(index, STOP_PATIENCE_NS)?;
+                world.stop(index, STOP_TIMEOUT_NS)?;
             }
-            Fault::Ambush(work) => self.ambush(world, index, work)?,
+            Fault::Ambush(work) => self.trigger(world, index, work)?,
             Fault::Twin | Fault::Successor => self.duplicate(world, index, fault == Fault::Successor)?,
-            Fault::Disk(health) => self.spoil_disk(world, index, health),
+            Fault::Disk(health) => self.fail_disk(world, index, health),
             Fault::BadDiskAtStart => {
                 self.bring_down(world, Fault::Stop, index)?;
                 let health = pick(&mut world.random, &[Health::ReadOnly, Health::Broken, Health::Full(0)]);
-                self.spoil_disk(world, index, health);
+                self.fail_disk(world, index, health);
                 world.start(index)?;
             }
             Fault::MissingDisk | Fault::UnlistedDisk | Fault::EmptyDisk | Fault::OldDisk | Fault::DeletedReplica => {
@@ -306,7 +306,7 @@ impl Round {
             Fault::Firewall => {
                 let pairs: Vec<_> = world.plan.controllers.iter().map(|&controller| (controller, host)).collect();
                 world.kernel.network.rejecting.extend(&pairs);
-                self.cures.push(Cure::Connect(host, pairs));
+                self.reverts.push(Revert::Connect(host, pairs));
             }
             Fault::SilentConnections | Fault::LateAnswers | Fault::LateRequests => self.stall(world, fault, host, client),
             Fault::Reassignment => {
@@ -334,7 +334,7 @@ impl Round {
             Fault::ClientIsolation => self.cut(world, world.clients[client].host, (1..=Host::MAX).collect(), true),
             Fault::MalformedBatches => world.run_once(Role::Forger, vec![(topic.to_owned(), 1)])?,
             Fault::Latecomer => world.run_once(Role::Latecomer, topics())?,
-            Fault::Store(ailment) => self.spoil_store(world, ailment, host)?,
+            Fault::Store(store_fault) => self.fail_store(world, store_fault, host)?,
             Fault::Tiering => switch_tiering(world, topic)?,
             Fault::Copying => {
                 let (topic, _) = self.tiered_partition(world, false);
@@ -349,7 +349,7 @@ impl Round {
             Fault::Laggards => {
                 let readers: Vec<_> = world.clients.iter().filter(|it| it.role != Role::Writer).map(|it| it.process).collect();
                 readers.into_iter().for_each(|process| self.pause(world, process));
-                let_offload(world, (INPUT, 0))?;
+                await_offload(world, (INPUT, 0))?;
             }
             Fault::StaleList => {
                 let topic = pick(&mut world.random, &TIERING_TOPICS);
@@ -376,15 +376,15 @@ impl Round {
     }
 
     /// Injects an object store fault, and provokes requests that hit it.
-    fn spoil_store(&mut self, world: &mut World<'_>, ailment: Ailment, host: Host) -> Result<()> {
-        let illness = Illness { ailment, one_in: pick(&mut world.random, &[1, 2, 5]), only_for: world.random.one_in(4).then_some(host) };
-        world.tell("fault", &format!("{illness:?}"));
+    fn fail_store(&mut self, world: &mut World<'_>, store_fault: StoreFault, host: Host) -> Result<()> {
+        let illness = ActiveFault { store_fault, one_in: pick(&mut world.random, &[1, 2, 5]), only_for: world.random.one_in(4).then_some(host) };
+        world.log_event("fault", &format!("{illness:?}"));
         world.store.illnesses.push(illness);
-        world.witness.store_was_disturbed = true;
-        self.cures.push(Cure::Store(illness));
-        match ailment {
-            Ailment::NoDeletes => self.expire(world, Fault::DeleteRemoteRecords),
-            Ailment::LostAnswers | Ailment::LostWrites => Ok(()),
+        world.checker.store_was_disturbed = true;
+        self.reverts.push(Revert::Store(illness));
+        match store_fault {
+            StoreFault::NoDeletes => self.expire(world, Fault::DeleteRemoteRecords),
+            StoreFault::LostAnswers | StoreFault::LostWrites => Ok(()),
             _ => world.run_once(Role::Latecomer, topics()),
         }
     }
@@ -393,7 +393,7 @@ impl Round {
     fn leave_behind(&mut self, world: &mut World<'_>, index: usize) -> Result<()> {
         self.bring_down(world, Fault::Kill, index)?;
         let partition = self.tiered_partition(world, false);
-        let_offload(world, partition)
+        await_offload(world, partition)
     }
 
     /// Once or twice, elects a replica that lags behind remote storage. The partition is first
@@ -406,7 +406,7 @@ impl Round {
         world.assign(topic, partition, &pair)?;
         world.set(topic, "min.insync.replicas=1")?;
         world.run_for(2 * SECOND)?;
-        let image = world.witness.image();
+        let image = world.checker.image();
         let machines: Vec<usize> = pair.iter().filter_map(|&id| registered(&world.machines, &image, id.into())).collect();
         let [mut stale, mut fresh] = machines[..] else { return Ok(()) };
         for _ in 0..=world.random.below(2) {
@@ -424,15 +424,15 @@ impl Round {
     /// Checks the cluster's availability while the current faults persist.
     pub(crate) fn watch(&self, world: &mut World<'_>, duration_ns: u64) -> Result<()> {
         let suspects: Vec<Host> =
-            self.cures.iter().filter_map(|cure| if let Cure::Connect(host, _) = cure { Some(*host) } else { None }).collect();
+            self.reverts.iter().filter_map(|suggested_fix| if let Revert::Connect(host, _) = suggested_fix { Some(*host) } else { None }).collect();
         service::watch(world, &suspects, duration_ns)
     }
 
     /// Corrupts a file, and usually makes the cluster read it.
-    fn damage(&mut self, world: &mut World<'_>, index: usize, part: Part) -> Result<()> {
-        let image = world.witness.image();
+    fn damage(&mut self, world: &mut World<'_>, index: usize, part: FileKind) -> Result<()> {
+        let image = world.checker.image();
         let (mut topic, mut partition) = (self.topic, self.partition);
-        if part == Part::CoordinatorSegment {
+        if part == FileKind::CoordinatorSegment {
             let mut all = vec![(OFFSETS, 0), (OFFSETS, 1), ("__transaction_state", 0), ("__share_group_state", 0), (REMOTE_METADATA, 0)];
             all.retain(|(name, _)| image.topics.topic(name).is_some());
             if !all.is_empty() {
@@ -443,14 +443,14 @@ impl Round {
         let machine_of = |id: &i32| registered(&world.machines, &image, *id);
         let leader = machine_of(&state.leader);
         let heir = state.replicas.iter().find(|id| **id != state.leader && state.isr.contains(id)).and_then(machine_of);
-        let hands_over = part != Part::Metadata && world.random.one_in(2);
+        let hands_over = part != FileKind::Metadata && world.random.one_in(2);
         let mut candidates: Vec<usize> = heir.filter(|_| hands_over).into_iter().chain([index]).collect();
         candidates.extend(state.replicas.iter().filter_map(machine_of));
         for index in candidates {
             if world.machines[index].is_retired || !world.damage(index, part, topic, partition)? {
                 continue;
             }
-            self.cures.extend((part == Part::Metadata).then_some(Cure::Restore(index)));
+            self.reverts.extend((part == FileKind::Metadata).then_some(Revert::Restore(index)));
             // Otherwise startup or the scrubber nearly always detects it before a consumer.
             if part.is_segment() && leader == Some(index) && !world.random.one_in(3) {
                 self.watch(world, 0)?;
@@ -472,22 +472,22 @@ impl Round {
 
     /// Gives a broker many partitions to lead, has them written to, and often stops it.
     fn crowd(&mut self, world: &mut World<'_>, index: usize) -> Result<()> {
-        let leader = |world: &World<'_>| Some(world.witness.image().topics.topic(CROWD)?.partition(0)?.leader);
+        let leader = |world: &World<'_>| Some(world.checker.image().topics.topic(WIDE_TOPIC)?.partition(0)?.leader);
         if leader(world).is_none() {
             world.crowd(world.machines[index].node_id)?;
             world.run_until(2 * SECOND, |world| leader(world).is_some())?;
         }
         self.watch(world, 0)?;
-        match leader(world).and_then(|id| registered(&world.machines, &world.witness.image(), id)) {
+        match leader(world).and_then(|id| registered(&world.machines, &world.checker.image(), id)) {
             Some(index) if world.random.one_in(2) => self.bring_down(world, Fault::Stop, index),
             _ => Ok(()),
         }
     }
 
     fn bring_down(&mut self, world: &mut World<'_>, how: Fault, index: usize) -> Result<()> {
-        self.cures.push(Cure::Start(index));
+        self.reverts.push(Revert::Start(index));
         match how {
-            Fault::Stop => world.stop(index, STOP_PATIENCE_NS)?,
+            Fault::Stop => world.stop(index, STOP_TIMEOUT_NS)?,
             Fault::PowerCut => world.cut_power(index)?,
             _ => world.kill(index),
         }
@@ -496,13 +496,13 @@ impl Round {
 
     fn pause(&mut self, world: &mut World<'_>, process: Option<ProcessId>) {
         process.into_iter().for_each(|process| world.kernel.set_paused(process, true));
-        self.cures.extend(process.map(Cure::Resume));
+        self.reverts.extend(process.map(Revert::Resume));
     }
 
     /// Arms a fault trigger, and makes the node start the work that fires it.
-    fn ambush(&mut self, world: &mut World<'_>, index: usize, work: Work) -> Result<()> {
-        let ambush = Ambush::new(index, work, &mut world.random);
-        world.ambushes.push(ambush);
+    fn trigger(&mut self, world: &mut World<'_>, index: usize, work: Work) -> Result<()> {
+        let trigger = FaultTrigger::new(index, work, &mut world.random);
+        world.triggers.push(trigger);
         match work {
             Work::Start | Work::Stop => {
                 let how =
@@ -514,7 +514,7 @@ impl Round {
                 self.cut(world, world.machines[index].host, world.machines.iter().map(|machine| machine.host).collect(), true);
                 // The leader chooses between truncating a divergent tail and a snapshot.
                 if work == Work::Truncation {
-                    world.ambushes.push(Ambush::new(index, Work::Installation, &mut world.random));
+                    world.triggers.push(FaultTrigger::new(index, Work::Installation, &mut world.random));
                 }
                 if world.random.one_in(4) {
                     world.churn()?;
@@ -556,7 +556,7 @@ impl Round {
             self.pause(world, world.machines[index].process());
             world.run_for(4 * SECOND)?;
         }
-        world.witness.forgets(world.machines[index].id(), Amnesia::Noticed);
+        world.checker.note_data_loss(world.machines[index].id(), DataLoss::Noticed);
         let twin = world.add_machine(20 + world.machines.len() as Host, world.machines[index].node_id)?;
         world.start(twin)
     }
@@ -569,10 +569,10 @@ impl Round {
         with_partition.filter(|_| !world.random.one_in(3)).unwrap_or_else(|| world.random.below(machine.disks.len() as u64) as usize)
     }
 
-    fn spoil_disk(&mut self, world: &mut World<'_>, index: usize, health: Health) {
+    fn fail_disk(&mut self, world: &mut World<'_>, index: usize, health: Health) {
         let place = self.disk(world, index);
-        world.spoil_disk(index, place, health);
-        self.cures.push(Cure::Repair(index, place));
+        world.fail_disk(index, place, health);
+        self.reverts.push(Revert::Repair(index, place));
     }
 
     /// Changes what a disk holds while its node is down.
@@ -593,7 +593,7 @@ impl Round {
             return Ok(());
         }
         let how = pick(&mut world.random, &[Fault::Stop, Fault::Stop, Fault::Kill]);
-        world.ambushes.retain(|ambush| ambush.machine != index);
+        world.triggers.retain(|trigger| trigger.machine != index);
         self.bring_down(world, how, index)?;
         match fault {
             Fault::MissingDisk => {
@@ -601,30 +601,30 @@ impl Round {
                 let places = if world.random.one_in(2) { 0..world.machines[index].disks.len() } else { place..place + 1 };
                 for place in places {
                     let disk = &mut world.kernel.disks[world.machines[index].disks[place]];
-                    self.cures.push(Cure::Mount(index, place, disk.image()?));
+                    self.reverts.push(Revert::Mount(index, place, disk.image()?));
                     disk.restore(&Image::default())?;
                     world.machines[index].missing_disks.insert(place);
                 }
-                world.witness.stopped_cleanly.remove(&id);
+                world.checker.stopped_cleanly.remove(&id);
             }
             Fault::UnlistedDisk => {
-                world.witness.unlists_disk(id);
+                world.checker.unlists_disk(id);
                 world.machines[index].data_disks.retain(|&other| other != place);
                 world.configure(index)?;
-                self.cures.push(Cure::List(index, place));
+                self.reverts.push(Revert::List(index, place));
             }
             Fault::EmptyDisk => {
-                world.witness.forgets(id, Amnesia::Noticed);
+                world.checker.note_data_loss(id, DataLoss::Noticed);
                 world.kernel.disks[disk].restore(&Image::default())?;
                 world.format(index, Format::Joining)?;
             }
             Fault::OldDisk => {
-                world.witness.forgets(id, Amnesia::Noticed);
+                world.checker.note_data_loss(id, DataLoss::Noticed);
                 world.kernel.disks[disk].restore(&self.old_disks[disk])?;
             }
             _ => {
-                world.witness.harms_replica(id, self.topic, self.partition);
-                world.witness.stopped_cleanly.remove(&id);
+                world.checker.harms_replica(id, self.topic, self.partition);
+                world.checker.stopped_cleanly.remove(&id);
                 let directory = world.kernel.disks[disk].root.join(format!("data/{}-{}", self.topic, self.partition));
                 if directory.exists() {
                     std::fs::remove_dir_all(directory)?;
@@ -637,12 +637,12 @@ impl Round {
     }
 
     fn cut(&mut self, world: &mut World<'_>, host: Host, others: Vec<Host>, is_both_ways: bool) {
-        world.witness.store_was_disturbed |= others.contains(&STORE);
+        world.checker.store_was_disturbed |= others.contains(&STORE);
         let others = others.into_iter().filter(|&other| other != host);
         let pairs: Vec<_> =
             others.flat_map(|other| [(host, other), (other, host)].into_iter().take(1 + usize::from(is_both_ways))).collect();
         world.kernel.network.cut.extend(&pairs);
-        self.cures.push(Cure::Connect(host, pairs));
+        self.reverts.push(Revert::Connect(host, pairs));
     }
 
     fn stall(&mut self, world: &mut World<'_>, fault: Fault, host: Host, client: usize) {
@@ -657,7 +657,7 @@ impl Round {
             _ => [connection.from, connection.to].contains(&host) && world.random.one_in(3),
         });
         let until_ns = if fault == Fault::SilentConnections { u64::MAX } else { world.kernel.now_ns + world.random.below(12 * SECOND) };
-        world.witness.store_was_disturbed |= chosen.iter().any(|connection| connection.to == STORE);
+        world.checker.store_was_disturbed |= chosen.iter().any(|connection| connection.to == STORE);
         for connection in &chosen {
             if fault != Fault::LateAnswers {
                 world.kernel.network.stall(connection.client, until_ns);
@@ -667,52 +667,52 @@ impl Round {
             }
         }
         if fault == Fault::LateAnswers && world.random.one_in(2) {
-            self.cures.push(Cure::Reset(chosen));
+            self.reverts.push(Revert::Reset(chosen));
         }
     }
 
     /// Reverts one of the active faults, if any.
-    pub(crate) fn cure_one(&mut self, world: &mut World<'_>) -> Result<()> {
-        if self.cures.is_empty() {
+    pub(crate) fn revert_one(&mut self, world: &mut World<'_>) -> Result<()> {
+        if self.reverts.is_empty() {
             return Ok(());
         }
-        match self.cures.swap_remove(world.random.below(self.cures.len() as u64) as usize) {
-            Cure::Start(index) => world.start(index)?,
-            Cure::Resume(process) => {
-                world.tell("cure", "a paused process wakes up");
+        match self.reverts.swap_remove(world.random.below(self.reverts.len() as u64) as usize) {
+            Revert::Start(index) => world.start(index)?,
+            Revert::Resume(process) => {
+                world.log_event("cure", "a paused process wakes up");
                 world.kernel.set_paused(process, false);
             }
-            Cure::Repair(index, place) => {
-                world.tell("cure", &format!("disk {place} of node {} works again", world.machines[index].host));
+            Revert::Repair(index, place) => {
+                world.log_event("cure", &format!("disk {place} of node {} works again", world.machines[index].host));
                 world.kernel.set_health(world.machines[index].disks[place], Health::Good);
             }
-            Cure::Mount(index, place, image) => {
+            Revert::Mount(index, place, image) => {
                 self.bring_down(world, Fault::Stop, index)?;
-                world.tell("cure", &format!("disk {place} of node {} is mounted", world.machines[index].host));
+                world.log_event("cure", &format!("disk {place} of node {} is mounted", world.machines[index].host));
                 world.kernel.disks[world.machines[index].disks[place]].restore(&image)?;
                 world.machines[index].missing_disks.remove(&place);
             }
-            Cure::List(index, place) => {
+            Revert::List(index, place) => {
                 self.bring_down(world, Fault::Stop, index)?;
-                world.tell("cure", &format!("disk {place} of node {} is in log.dirs again", world.machines[index].host));
+                world.log_event("cure", &format!("disk {place} of node {} is in log.dirs again", world.machines[index].host));
                 world.machines[index].data_disks.push(place);
                 world.machines[index].data_disks.sort_unstable();
-                world.witness.stopped_cleanly.remove(&world.machines[index].id());
+                world.checker.stopped_cleanly.remove(&world.machines[index].id());
                 world.configure(index)?;
             }
-            Cure::Restore(index) => world.undo_damage(|_, of, damage| of == index && damage.part == Part::Metadata)?,
-            Cure::Connect(_, pairs) => {
-                world.tell("cure", "a link works again");
+            Revert::Restore(index) => world.undo_damage(|_, of, damage| of == index && damage.part == FileKind::Metadata)?,
+            Revert::Connect(_, pairs) => {
+                world.log_event("cure", "a link works again");
                 for pair in pairs {
                     world.kernel.network.cut.remove(&pair);
                     world.kernel.network.rejecting.remove(&pair);
                 }
             }
-            Cure::Store(illness) => {
-                world.tell("cure", &format!("the store is rid of {:?}", illness.ailment));
+            Revert::Store(illness) => {
+                world.log_event("cure", &format!("the store is rid of {:?}", illness.store_fault));
                 world.store.illnesses.retain(|other| *other != illness);
             }
-            Cure::Reset(connections) => connections.into_iter().for_each(|connection| world.kernel.network.reset(connection)),
+            Revert::Reset(connections) => connections.into_iter().for_each(|connection| world.kernel.network.reset(connection)),
         }
         Ok(())
     }
@@ -723,8 +723,8 @@ impl Round {
         if voters.len() < 3 || !voters.contains(&world.machines[index].node_id) {
             return Ok(());
         }
-        world.tell("fault", &format!("the voter {} gets new disks", world.machines[index].host));
-        world.witness.forgets(world.machines[index].id(), Amnesia::Noticed);
+        world.log_event("fault", &format!("the voter {} gets new disks", world.machines[index].host));
+        world.checker.note_data_loss(world.machines[index].id(), DataLoss::Noticed);
         let is_mistaken = world.plan.dynamic_quorum.is_some() && world.random.one_in(2);
         for format in [Format::Standalone, Format::Joining].into_iter().skip(usize::from(!is_mistaken)) {
             world.kill(index);
@@ -741,10 +741,10 @@ impl Round {
 }
 
 /// Waits for a partition to offload its next few records to remote storage.
-fn let_offload(world: &mut World<'_>, (topic, partition): (&str, i32)) -> Result<()> {
-    let Some(key) = world.witness.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
-    let end = world.witness.offset_after(key, true).unwrap_or(0);
-    world.run_until(20 * SECOND, |world| world.witness.offloaded().get(&key).is_some_and(|offsets| offsets.end > end + 3)).map(drop)
+fn await_offload(world: &mut World<'_>, (topic, partition): (&str, i32)) -> Result<()> {
+    let Some(key) = world.checker.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
+    let end = world.checker.offset_after(key, true).unwrap_or(0);
+    world.run_until(20 * SECOND, |world| world.checker.offloaded().get(&key).is_some_and(|offsets| offsets.end > end + 3)).map(drop)
 }
 
 fn switch_tiering(world: &mut World<'_>, topic: &str) -> Result<()> {
@@ -762,12 +762,12 @@ fn switch_tiering(world: &mut World<'_>, topic: &str) -> Result<()> {
 }
 
 fn leader_of(world: &World<'_>, (topic, partition): (&str, i32)) -> Option<usize> {
-    let image = world.witness.image();
+    let image = world.checker.image();
     registered(&world.machines, &image, image.topics.topic(topic)?.partition(partition)?.leader)
 }
 
 fn active_controller(world: &World<'_>) -> Option<usize> {
-    world.machines.iter().position(|machine| Some(machine.id()) == world.witness.active_controller())
+    world.machines.iter().position(|machine| Some(machine.id()) == world.checker.active_controller())
 }
 
 /// Returns the indexes of the machines that belong to the cluster.

@@ -14,23 +14,23 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 
 use crate::chance::pick;
-use crate::damage::Part;
-use crate::faults::{Cure, FAULTS, Fault, HABITS, Round, STOP_PATIENCE_NS, TIER_FAULTS, in_service, linger};
+use crate::damage::FileKind;
+use crate::faults::{Revert, FAULTS, Fault, BACKGROUND_FAULTS, Round, STOP_TIMEOUT_NS, TIER_FAULTS, in_service, linger};
 use crate::kernel::disk::{Health, Image};
 use crate::kernel::{MILLISECOND, SECOND};
 use crate::load::{INPUT, OUTPUT, Role};
-use crate::operator::{CROWD, TierMode};
+use crate::operator::{WIDE_TOPIC, TierMode};
 use crate::plan::TOPICS;
 use crate::service;
 use crate::violation::{Violation, require};
-use crate::witness::balancer::throttle;
-use crate::witness::segments::list;
+use crate::checker::balancer::throttle;
+use crate::checker::segments::list;
 use crate::world::{Client, World, registered, topics};
 
 pub(crate) const ROUNDS: u64 = 5;
 
 /// The time limit for recovery after the last fault: several of the longest timeouts in a row.
-const CALM_WITHIN_NS: u64 = 60 * SECOND;
+const RECOVERY_TIMEOUT_NS: u64 = 60 * SECOND;
 
 /// Long enough for the rest of the cluster and the clients to go on without a node.
 const LONG_OUTAGE_NS: u64 = 20 * SECOND;
@@ -41,9 +41,9 @@ pub(crate) fn histories_for_all_pairs() -> u64 {
 }
 
 pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<Fault>) -> Result<()> {
-    found(world)?;
+    bootstrap(world)?;
     let mut old_disks = copy_disks(world)?;
-    let habits: Vec<_> = (0..world.random.below(4)).map(|_| pick(&mut world.random, HABITS)).collect();
+    let habits: Vec<_> = (0..world.random.below(4)).map(|_| pick(&mut world.random, BACKGROUND_FAULTS)).collect();
     let answers_late = world.random.one_in(3);
     for number in 0..rounds {
         let mut round = Round::new(world, old_disks.clone());
@@ -64,10 +64,10 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<
         }
         for fault in faults {
             if answers_late {
-                round.inflict(world, Fault::LateAnswers)?;
+                round.inject(world, Fault::LateAnswers)?;
                 world.run_for(SECOND)?;
             }
-            round.inflict(world, fault)?;
+            round.inject(world, fault)?;
             linger(world)?;
             match fault {
                 // Threads block on a hung disk gradually until a timeout, so watch longer.
@@ -78,24 +78,24 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<
             }
             for &habit in &habits {
                 if world.random.one_in(2) {
-                    round.inflict(world, habit)?;
+                    round.inject(world, habit)?;
                     let pause_ns = world.random.below(SECOND);
                     world.run_for(pause_ns)?;
                 }
             }
             if world.random.one_in(4) {
-                round.cure_one(world)?;
+                round.revert_one(world)?;
             }
         }
-        while !round.cures.is_empty() {
+        while !round.reverts.is_empty() {
             // Prefer long network partitions, because an isolated node serves stale data, and long
             // object store faults, which must outlast retention and grace periods.
-            if let [last] = &round.cures[..]
-                && world.random.one_in(if matches!(last, Cure::Connect(..) | Cure::Store(_)) { 2 } else { 10 })
+            if let [last] = &round.reverts[..]
+                && world.random.one_in(if matches!(last, Revert::Connect(..) | Revert::Store(_)) { 2 } else { 10 })
             {
                 world.run_for(LONG_OUTAGE_NS)?;
             }
-            round.cure_one(world)?;
+            round.revert_one(world)?;
             linger(world)?;
         }
         settle(world)?;
@@ -103,15 +103,15 @@ pub(crate) fn play(world: &mut World<'_>, seed: u64, rounds: u64, focus: Option<
             old_disks = copy_disks(world)?;
         }
     }
-    examine(world)
+    final_checks(world)
 }
 
 fn copy_disks(world: &World<'_>) -> Result<Vec<Image>> {
     world.kernel.disks.iter().map(|disk| Ok(disk.image()?)).collect()
 }
 
-fn found(world: &mut World<'_>) -> Result<()> {
-    world.tell("plan", &format!("{:?}", world.plan));
+fn bootstrap(world: &mut World<'_>) -> Result<()> {
+    world.log_event("plan", &format!("{:?}", world.plan));
     let mut hosts = [world.plan.brokers.clone(), world.plan.controllers.clone()].concat();
     hosts.sort_unstable();
     hosts.dedup();
@@ -157,33 +157,33 @@ fn begin_at(directory: &Path, offset: i64) -> Result<()> {
 
 /// Runs an operator's recovery steps, waits for convergence, and checks the invariants.
 fn settle(world: &mut World<'_>) -> Result<()> {
-    if !world.ambushes.is_empty() {
-        world.run_until(4 * SECOND, |world| world.ambushes.is_empty())?;
-        world.ambushes.clear();
+    if !world.triggers.is_empty() {
+        world.run_until(4 * SECOND, |world| world.triggers.is_empty())?;
+        world.triggers.clear();
     }
     world.run_until(LONG_OUTAGE_NS, |world| world.machines.iter().flat_map(|it| &it.life).all(|life| life.wakes_at_ns.is_none()))?;
     for disk in 0..world.kernel.disks.len() {
         world.kernel.set_health(disk, Health::Good);
     }
-    retire_twins(world);
-    world.undo_damage(|_, _, damage| damage.part == Part::Metadata)?;
+    retire_duplicate_nodes(world);
+    world.undo_damage(|_, _, damage| damage.part == FileKind::Metadata)?;
     for index in in_service(world) {
         // A log directory that has failed comes back only with a restart, as in Kafka.
         if world.machines[index].life.as_ref().is_some_and(|life| !life.bad_disks.is_empty() || life.had_damaged_metadata()) {
-            world.stop(index, STOP_PATIENCE_NS)?;
+            world.stop(index, STOP_TIMEOUT_NS)?;
         }
         world.start(index)?;
     }
-    world.tell("cure", "all faults have ended");
-    world.witness.clear_served();
-    let deadline_ns = world.kernel.now_ns + CALM_WITHIN_NS;
-    while let Some((invariant, detail)) = unrest(world)? {
+    world.log_event("cure", "all faults have ended");
+    world.checker.clear_served();
+    let deadline_ns = world.kernel.now_ns + RECOVERY_TIMEOUT_NS;
+    while let Some((invariant, detail)) = pending_violation(world)? {
         if world.kernel.now_ns > deadline_ns {
-            world.witness.check_doubts()?;
+            world.checker.check_suspicions()?;
             return Err(Violation { invariant, detail }.into());
         }
         let is_idle = world.tools.values().all(|(end, _)| end.is_some());
-        let image = world.witness.image();
+        let image = world.checker.image();
         if let Some(topic) = TOPICS.iter().find(|topic| image.topics.topic(topic.name).is_none())
             && is_idle
             && in_service(world).iter().all(|&index| world.machines[index].is_ready())
@@ -191,7 +191,7 @@ fn settle(world: &mut World<'_>) -> Result<()> {
             world.create(topic)?;
         }
         if is_idle && in_service(world).iter().all(|&index| world.machines[index].is_ready()) {
-            world.take_store_back()?;
+            world.reclaim_bucket()?;
         }
         world.run_for(100 * MILLISECOND)?;
     }
@@ -199,43 +199,43 @@ fn settle(world: &mut World<'_>) -> Result<()> {
     if !world.clients.is_empty() {
         service::watch(world, &[], 0)?;
     }
-    world.tell("cure", "the cluster is calm");
+    world.log_event("cure", "the cluster is calm");
     judge(world)?;
     world.undo_damage(|_, _, _| true)?;
-    let image = world.witness.image();
-    world.machines.iter_mut().filter_map(|machine| machine.life.as_mut()).for_each(|life| life.last_calm = Some(image.clone()));
+    let image = world.checker.image();
+    world.machines.iter_mut().filter_map(|machine| machine.life.as_mut()).for_each(|life| life.converged_image = Some(image.clone()));
     // Delete the large topic, whose many partitions would slow down the rest of the run.
-    if image.topics.topic(CROWD).is_some() {
-        let tool = world.delete(CROWD)?;
+    if image.topics.topic(WIDE_TOPIC).is_some() {
+        let tool = world.delete(WIDE_TOPIC)?;
         world.failure_of(tool)?;
     }
     Ok(())
 }
 
 /// Restores unrepairable segments. Returns the invariant that does not hold yet, and why.
-fn unrest(world: &mut World<'_>) -> Result<Option<(&'static str, String)>> {
+fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, String)>> {
     let all_run = in_service(world).iter().all(|&index| world.machines[index].life.is_some());
-    world.undo_damage(|world, index, damage| damage.part.is_segment() && all_run && !world.can_mend(index, damage, |_| true))?;
+    world.undo_damage(|world, index, damage| damage.part.is_segment() && all_run && !world.can_repair(index, damage, |_| true))?;
     for index in in_service(world) {
         if world.machines[index].life.as_ref().is_some_and(|life| life.needs_restart) {
-            world.stop(index, STOP_PATIENCE_NS)?;
+            world.stop(index, STOP_TIMEOUT_NS)?;
             world.start(index)?;
         }
     }
     let mut damage = world.machines.iter().flat_map(|machine| &machine.damage);
     let left =
         damage.find(|damage| damage.part.is_segment() && damage.is_there()).map(|it| format!("{} is still damaged", it.path.display()));
-    Ok(trouble(world).map(|detail| ("a_healed_cluster_serves", detail)).or(left.map(|detail| ("damage_is_mended", detail))))
+    Ok(why_not_converged(world).map(|detail| ("a_healed_cluster_serves", detail)).or(left.map(|detail| ("damage_is_mended", detail))))
 }
 
 fn judge(world: &mut World<'_>) -> Result<()> {
     let nodes: Vec<_> = world.machines.iter().filter_map(|machine| machine.node()).collect();
-    world.witness.calm(&nodes)
+    world.checker.calm(&nodes)
 }
 
 /// Of two machines with the same node ID, shuts down the one that is not registered.
-fn retire_twins(world: &mut World<'_>) {
-    let image = world.witness.image();
+fn retire_duplicate_nodes(world: &mut World<'_>) {
+    let image = world.checker.image();
     for index in in_service(world) {
         if registered(&world.machines, &image, world.machines[index].id()).is_some_and(|it| it != index && !world.machines[it].is_retired) {
             world.kill(index);
@@ -245,18 +245,18 @@ fn retire_twins(world: &mut World<'_>) {
 }
 
 /// Returns why the cluster has not converged yet.
-fn trouble(world: &World<'_>) -> Option<String> {
-    let image = world.witness.image();
+fn why_not_converged(world: &World<'_>) -> Option<String> {
+    let image = world.checker.image();
     for machine in world.machines.iter().filter(|machine| !machine.is_retired) {
         let is_broker = world.plan.brokers.contains(&machine.node_id);
         if !machine.is_ready() || (is_broker && !image.cluster.is_active(machine.id())) {
             return Some(format!("node {} is not in service", machine.host));
         }
-        if machine.node().is_some_and(|node| !world.witness.follows_the_quorum(&node)) {
+        if machine.node().is_some_and(|node| !world.checker.follows_the_quorum(&node)) {
             return Some(format!("node {} does not follow the active controller", machine.host));
         }
     }
-    if world.witness.voters().is_some_and(|voters| voters.len() < world.plan.controllers.len()) {
+    if world.checker.voters().is_some_and(|voters| voters.len() < world.plan.controllers.len()) {
         return Some("a voter is missing".to_owned());
     }
     for topic in image.topics.iter() {
@@ -277,21 +277,21 @@ fn trouble(world: &World<'_>) -> Option<String> {
         if image.topics.topic(topic.name).is_none() {
             return Some(format!("the topic {} cannot be created", topic.name));
         }
-        if is_written && topic.name != OUTPUT && !world.witness.has_acknowledged(topic.name) {
+        if is_written && topic.name != OUTPUT && !world.checker.has_acknowledged(topic.name) {
             return Some(format!("{} acknowledges nothing", topic.name));
         }
     }
     let is_shared = world.clients.iter().any(|client| client.role == Role::Sharer);
-    (is_shared && !world.witness.has_shared()).then(|| "the share group accepts nothing".to_owned())
+    (is_shared && !world.checker.has_shared()).then(|| "the share group accepts nothing".to_owned())
 }
 
 /// Waits until the bucket has all closed segments, and nothing else.
 fn examine_bucket(world: &mut World<'_>) -> Result<()> {
-    let deadline_ns = world.kernel.now_ns + CALM_WITHIN_NS;
+    let deadline_ns = world.kernel.now_ns + RECOVERY_TIMEOUT_NS;
     loop {
-        world.take_store_back()?;
+        world.reclaim_bucket()?;
         let nodes: Vec<_> = world.machines.iter().filter_map(|machine| machine.node()).collect();
-        match world.witness.unfinished_tiering(&nodes) {
+        match world.checker.unfinished_tiering(&nodes) {
             None => return judge(world),
             Some(violation) if world.kernel.now_ns > deadline_ns => return Err(violation.into()),
             Some(_) => world.run_for(SECOND)?,
@@ -300,33 +300,33 @@ fn examine_bucket(world: &mut World<'_>) -> Result<()> {
 }
 
 /// Stops the workload, reads every topic, stops the cluster and compares its disks.
-fn examine(world: &mut World<'_>) -> Result<()> {
+fn final_checks(world: &mut World<'_>) -> Result<()> {
     world.kill_client(0);
     world.run_for(SECOND)?;
     if world.plan.clients.contains(&Role::Copier(1)) {
-        world.run_until(CALM_WITHIN_NS, |world| world.witness.not_copied().is_none())?;
-        let left = world.witness.not_copied();
+        world.run_until(RECOVERY_TIMEOUT_NS, |world| world.checker.not_copied().is_none())?;
+        let left = world.checker.not_copied();
         require!(left.is_none(), "exactly_once", "the copiers never copy {left:?}");
         world.run_for(SECOND)?;
     }
-    world.run_until(CALM_WITHIN_NS, |world| world.witness.not_shared().is_none())?;
-    let left = world.witness.not_shared();
+    world.run_until(RECOVERY_TIMEOUT_NS, |world| world.checker.not_shared().is_none())?;
+    let left = world.checker.not_shared();
     require!(left.is_none(), "share_groups_skip_nothing", "the share group never gets {left:?} of {INPUT}");
     (0..world.clients.len()).for_each(|index| world.kill_client(index));
     world.clients = vec![Client { role: Role::Auditor, host: 110, process: None, starts_at_ns: Some(world.kernel.now_ns) }];
     let has_read =
-        world.run_until(CALM_WITHIN_NS, |world| world.clients[0].process.is_none() && world.clients[0].starts_at_ns.is_none())?;
+        world.run_until(RECOVERY_TIMEOUT_NS, |world| world.clients[0].process.is_none() && world.clients[0].starts_at_ns.is_none())?;
     require!(has_read, "a_healed_cluster_serves", "the auditor cannot read all topics");
     judge(world)?;
-    world.witness.conclude(&topics())?;
+    world.checker.conclude(&topics())?;
     if world.plan.tiering.is_some() {
         examine_bucket(world)?;
     }
 
     let (mut directories, mut killed) = (Vec::new(), Vec::new());
     for index in in_service(world) {
-        let deadline_ns = world.kernel.now_ns + STOP_PATIENCE_NS;
-        world.stop(index, STOP_PATIENCE_NS)?;
+        let deadline_ns = world.kernel.now_ns + STOP_TIMEOUT_NS;
+        world.stop(index, STOP_TIMEOUT_NS)?;
         let machine = &world.machines[index];
         killed.extend((world.kernel.now_ns >= deadline_ns).then(|| format!("host{}/", machine.host)));
         directories.extend((0..machine.disks.len()).map(|place| format!("host{}/disk{place}/data", machine.host)));
@@ -335,16 +335,16 @@ fn examine(world: &mut World<'_>) -> Result<()> {
     let output = world.failure_of(tool)?.unwrap_or_default();
     // No file says that a topic was compacted before this replica copied it.
     let is_old_gap =
-        |line: &str| line.contains("not compacted") && world.witness.ever_compacted().any(|it| line.contains(&format!("/{it}-")));
+        |line: &str| line.contains("not compacted") && world.checker.ever_compacted().any(|it| line.contains(&format!("/{it}-")));
     // A node that was killed while it waited for a controller may list a replica on its former disk.
     let is_old_entry = |line: &str| line.contains("has no directory") && killed.iter().any(|host| line.starts_with(host));
-    let losses = world.witness.permitted_losses();
+    let losses = world.checker.permitted_losses();
     let is_of_loss = |line: &str| line.split(['/', ':', ' ']).any(|word| losses.iter().any(|name| name == word));
     let is_harmless = |line: &&str| is_old_gap(line) || is_old_entry(line) || is_of_loss(line) || line.starts_with("note: ");
     let lines: Vec<&str> = output.lines().collect();
     // The last line counts the findings.
     let are_harmless = lines.len() > 1 && lines[..lines.len() - 1].iter().all(is_harmless);
     require!(output.is_empty() || are_harmless, "replicas_are_equal", "{output}");
-    ensure!(world.witness.committed_records() > 0, "the witness has seen no record");
+    ensure!(world.checker.committed_records() > 0, "the witness has seen no record");
     Ok(())
 }

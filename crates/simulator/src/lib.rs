@@ -8,19 +8,19 @@
 //! | `plan`, `machine`, `world` | the cluster's configuration, state and event loop |
 //! | `store` | the object store of tiered topics |
 //! | `load`, `operator` | client workloads and admin actions |
-//! | `faults`, `ambush`, `damage`, `decay` | fault injection |
-//! | `witness`, `service`, `endings` | checks of safety invariants, availability and node exits |
+//! | `faults`, `trigger`, `damage`, `corruption` | fault injection |
+//! | `checker`, `service`, `exit_reasons` | checks of safety invariants, availability and node exits |
 //! | `history`, `runs` | one seeded run (a *history*), and batches of runs |
 
 // The simulated kernel supports only Linux on x86-64.
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
-mod ambush;
+mod trigger;
 mod chance;
 mod command_line;
 mod damage;
-mod decay;
-mod endings;
+mod corruption;
+mod exit_reasons;
 mod faults;
 mod history;
 mod kernel;
@@ -32,7 +32,7 @@ mod runs;
 mod service;
 mod store;
 mod violation;
-mod witness;
+mod checker;
 mod world;
 
 pub use command_line::run;

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use ottla_log::metadata::image::MetadataImage;
 
-use crate::damage::{Damage, Part};
+use crate::damage::{Damage, FileKind};
 use crate::kernel::network::Host;
 use crate::kernel::{DiskId, FSTAB, MOUNTINFO, ProcessId};
-use crate::witness::Node;
+use crate::checker::Node;
 
 /// The state of one node process, from its start to its exit.
 #[derive(Default)]
-pub(crate) struct Life {
+pub(crate) struct Incarnation {
     pub(crate) process: ProcessId,
     pub(crate) is_ready: bool,
     /// It was sent SIGTERM.
@@ -26,20 +26,20 @@ pub(crate) struct Life {
     /// The indexes of the disks that had a fault while this process ran.
     pub(crate) bad_disks: BTreeSet<usize>,
     /// Whether a disk of any machine was full while this process ran.
-    pub(crate) has_met_full_disk: bool,
+    pub(crate) saw_full_disk: bool,
     /// The file corruptions that existed at some time while this process ran.
     pub(crate) damage: Vec<Rc<Damage>>,
     /// A segment was restored while the process was running.
     pub(crate) needs_restart: bool,
     /// The metadata when the cluster last converged, if this process was running then.
-    pub(crate) last_calm: Option<Arc<MetadataImage>>,
+    pub(crate) converged_image: Option<Arc<MetadataImage>>,
     pub(crate) last_error: String,
 }
 
-impl Life {
+impl Incarnation {
     /// Returns the names of the metadata log files that were corrupt while this process ran.
     pub(crate) fn damaged_metadata(&self) -> impl Iterator<Item = &str> {
-        self.damage.iter().filter(|damage| damage.part == Part::Metadata).filter_map(|damage| damage.path.file_name()?.to_str())
+        self.damage.iter().filter(|damage| damage.part == FileKind::Metadata).filter_map(|damage| damage.path.file_name()?.to_str())
     }
 
     pub(crate) fn had_damaged_metadata(&self) -> bool {
@@ -57,7 +57,7 @@ pub(crate) struct Machine {
     pub(crate) disks: Vec<DiskId>,
     /// The indexes in `disks` of the disks listed in `log.dirs`.
     pub(crate) data_disks: Vec<usize>,
-    pub(crate) life: Option<Life>,
+    pub(crate) life: Option<Incarnation>,
     /// When the node is started if it does not run then. `None` leaves it down.
     pub(crate) starts_at_ns: Option<u64>,
     /// The indexes of the disks that are not mounted.

@@ -16,13 +16,13 @@ use crate::world::World;
 
 /// A topic with enough partitions on two brokers to exceed every threshold that changes a node's
 /// behavior. The highest is 250, for batched leadership handover.
-pub(crate) const CROWD: &str = "crowd";
-const CROWD_PARTITIONS: usize = 260;
+pub(crate) const WIDE_TOPIC: &str = "crowd";
+const WIDE_PARTITIONS: usize = 260;
 
 /// How a controller of a dynamic quorum is formatted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
-    Founding,
+    Bootstrapping,
     Joining,
     Standalone,
 }
@@ -52,7 +52,7 @@ impl World<'_> {
         self.machines.push(Machine { host, node_id, directory, disks, data_disks, ..Default::default() });
         let index = self.machines.len() - 1;
         self.configure(index)?;
-        self.format(index, Format::Founding)?;
+        self.format(index, Format::Bootstrapping)?;
         Ok(index)
     }
 
@@ -71,7 +71,7 @@ impl World<'_> {
         command.extend(self.plan.features.iter().map(|feature| format!(" --feature {feature}")));
         if self.plan.dynamic_quorum.is_some() && self.plan.controllers.contains(&machine.node_id) {
             command += &match format {
-                Format::Founding => format!(" --initial-controllers {}", self.plan.voters()),
+                Format::Bootstrapping => format!(" --initial-controllers {}", self.plan.voters()),
                 Format::Joining => " --no-initial-controllers".to_owned(),
                 Format::Standalone => " --standalone".to_owned(),
             };
@@ -114,24 +114,24 @@ impl World<'_> {
 
     /// Creates or deletes a topic with many partitions, which fills the metadata log.
     pub(crate) fn churn(&mut self) -> Result<ProcessId> {
-        match self.witness.image().topics.topic("wide") {
+        match self.checker.image().topics.topic("wide") {
             Some(_) => self.delete("wide"),
             None => self.create(&Topic { name: "wide", partitions: 20, replication_factor: 2, config: None }),
         }
     }
 
-    /// Creates [`CROWD`], with all its leaders on one broker and all its followers on another.
+    /// Creates [`WIDE_TOPIC`], with all its leaders on one broker and all its followers on another.
     pub(crate) fn crowd(&mut self, leader: Host) -> Result<ProcessId> {
         let mut brokers = self.plan.brokers.clone();
         self.random.shuffle(&mut brokers);
         brokers.shared_sort_by_key(|&id| id != leader);
-        let assignment = vec![format!("{}:{}", brokers[0], brokers[1]); CROWD_PARTITIONS].join(",");
-        self.ask("topics", &format!("--create --topic {CROWD} --replica-assignment {assignment}"))
+        let assignment = vec![format!("{}:{}", brokers[0], brokers[1]); WIDE_PARTITIONS].join(",");
+        self.ask("topics", &format!("--create --topic {WIDE_TOPIC} --replica-assignment {assignment}"))
     }
 
     /// Sets a config of a topic, or removes it if it is set.
     pub(crate) fn toggle(&mut self, topic: &str, name: &str, value: &str) -> Result<ProcessId> {
-        let change = match self.witness.image().configs.value(&ConfigResource::topic(topic), name) {
+        let change = match self.checker.image().configs.value(&ConfigResource::topic(topic), name) {
             Some(_) => format!("--delete-config {name}"),
             None => format!("--add-config {name}={value}"),
         };
@@ -139,7 +139,7 @@ impl World<'_> {
     }
 
     pub(crate) fn is_on(&self, topic: &str, name: &str) -> bool {
-        self.witness.image().configs.value(&ConfigResource::topic(topic), name) == Some("true")
+        self.checker.image().configs.value(&ConfigResource::topic(topic), name) == Some("true")
     }
 
     pub(crate) fn tier(&mut self, topic: &str, mode: TierMode) -> Result<ProcessId> {
@@ -154,11 +154,11 @@ impl World<'_> {
 
     /// Applies the takeover config that a cluster suggests when it has lost its bucket ownership
     /// token. This must be necessary only after a permitted data loss.
-    pub(crate) fn take_store_back(&mut self) -> Result<()> {
+    pub(crate) fn reclaim_bucket(&mut self) -> Result<()> {
         if let Some(config) = self.takeover.take()
-            && self.witness.permitted_losses().contains(&format!("{REMOTE_OWNER}-0"))
+            && self.checker.permitted_losses().contains(&format!("{REMOTE_OWNER}-0"))
         {
-            self.witness.reach("takeovers of the store");
+            self.checker.reach("takeovers of the store");
             self.ask("configs", &format!("--alter --entity-type brokers --entity-default --add-config {config}"))?;
         }
         Ok(())
@@ -171,13 +171,13 @@ impl World<'_> {
     /// Deletes most or all records, or those below some offset that is in the store.
     pub(crate) fn delete_records(&mut self, topic: &str, partition: i32, is_in_store: bool) -> Result<()> {
         let of_all = self.random.below(2) == 0;
-        let Some(key) = self.witness.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
-        let offset = match self.witness.offloaded().remove(&key).filter(|_| is_in_store) {
+        let Some(key) = self.checker.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
+        let offset = match self.checker.offloaded().remove(&key).filter(|_| is_in_store) {
             Some(offsets) => Some(within(&mut self.random, offsets)),
-            None => self.witness.offset_after(key, of_all),
+            None => self.checker.offset_after(key, of_all),
         };
         if let Some(offset) = offset {
-            self.witness.allow_deletion(key, offset);
+            self.checker.allow_deletion(key, offset);
             let file = self.file(&[json!({ "topic": topic, "partition": partition, "offset": offset })])?;
             self.ask("delete-records", &format!("--offset-json-file {file}"))?;
         }
@@ -186,7 +186,7 @@ impl World<'_> {
 
     /// Gives a partition other replicas, or cancels the reassignment that runs.
     pub(crate) fn reassign(&mut self, topic: &str, partition: i32, to: Host) -> Result<()> {
-        let image = self.witness.image();
+        let image = self.checker.image();
         let Some(now) = image.topics.topic(topic).and_then(|topic| topic.partition(partition)) else { return Ok(()) };
         let mut replicas = self.plan.brokers.clone();
         self.random.shuffle(&mut replicas);
@@ -197,7 +197,7 @@ impl World<'_> {
 
     /// Gives a partition these replicas, or cancels the reassignment that runs.
     pub(crate) fn assign(&mut self, topic: &str, partition: i32, replicas: &[Host]) -> Result<()> {
-        let image = self.witness.image();
+        let image = self.checker.image();
         let Some(now) = image.topics.topic(topic).and_then(|topic| topic.partition(partition)) else { return Ok(()) };
         let file = self.file(&[json!({ "topic": topic, "partition": partition, "replicas": replicas })])?;
         let action = if now.is_reassigning() { "--cancel" } else { "--execute --additional" };
@@ -206,7 +206,7 @@ impl World<'_> {
 
     /// Moves each replica that a machine has of these partitions to another of its disks.
     pub(crate) fn move_replicas(&mut self, index: usize, partitions: &[(&str, i32)]) -> Result<()> {
-        let (image, machine) = (self.witness.image(), &self.machines[index]);
+        let (image, machine) = (self.checker.image(), &self.machines[index]);
         let plan = |&(topic, partition): &(&str, i32)| {
             let now = image.topics.topic(topic)?.partition(partition).filter(|now| now.replicas.contains(&machine.id()))?;
             let other = machine.log_dirs().into_iter().find(|log_dir| !log_dir.join(format!("{topic}-{partition}")).exists())?;
@@ -222,7 +222,7 @@ impl World<'_> {
     }
 
     pub(crate) fn elect(&mut self, is_unclean: bool) -> Result<ProcessId> {
-        self.witness.elects_uncleanly |= is_unclean;
+        self.checker.elects_uncleanly |= is_unclean;
         let kind = if is_unclean { "unclean" } else { "preferred" };
         self.ask("leader-election", &format!("--election-type {kind} --all-topic-partitions"))
     }

@@ -89,9 +89,9 @@ fn play(seed: u64, options: &Options) -> Result<Outcome> {
         simulated_ns: world.kernel.now_ns,
         calls: world.kernel.calls,
         fingerprint: world.kernel.fingerprint,
-        records: world.witness.committed_records(),
-        permitted_losses: world.witness.permitted_losses().len(),
-        reached: world.witness.reached.clone(),
+        records: world.checker.committed_records(),
+        permitted_losses: world.checker.permitted_losses().len(),
+        reached: world.checker.reached.clone(),
     })
 }
 

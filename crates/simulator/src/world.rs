@@ -11,18 +11,18 @@ use nix::sys::signal::Signal;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::common::random::Random;
 
-use crate::ambush::{Ambush, Blow, REBUILD_BEGINS, Work};
-use crate::endings::{Cause, ENDINGS};
+use crate::trigger::{FaultTrigger, TriggerAction, REBUILD_BEGINS, Work};
+use crate::exit_reasons::{ExitCause, EXIT_MESSAGES};
 use crate::kernel::disk::Health;
 use crate::kernel::network::{Host, address_of};
 use crate::kernel::tracee::Program;
-use crate::kernel::{End, Event, FileOperation, Kernel, MILLISECOND, ProcessId, SECOND, WALL_LEAD_NS};
+use crate::kernel::{ProcessExit, Event, FileOperation, Kernel, MILLISECOND, ProcessId, SECOND, WALL_OFFSET_NS};
 use crate::load::{Role, Task};
-use crate::machine::{Life, Machine};
+use crate::machine::{Incarnation, Machine};
 use crate::plan::{BROKER_PORT, Plan, TOPICS, servers};
 use crate::store::{Exchange, Operation, STORE, STORE_PORT, Store};
 use crate::violation::require;
-use crate::witness::{Amnesia, Witness, files};
+use crate::checker::{DataLoss, InvariantChecker, files};
 
 /// The host on which the operator runs tools.
 pub(crate) const OPERATOR: Host = 100;
@@ -32,7 +32,7 @@ pub(crate) struct Programs {
     pub(crate) ottla: PathBuf,
     pub(crate) simulator: PathBuf,
     /// The nodes' log filter, if events are printed during the run.
-    pub(crate) tells: Option<String>,
+    pub(crate) log_filter: Option<String>,
 }
 
 pub(crate) struct Client {
@@ -45,14 +45,14 @@ pub(crate) struct Client {
 pub(crate) struct World<'a> {
     pub(crate) kernel: Kernel,
     pub(crate) store: Store,
-    pub(crate) witness: Witness,
+    pub(crate) checker: InvariantChecker,
     pub(crate) plan: Plan,
     pub(crate) random: Random,
     pub(crate) machines: Vec<Machine>,
     pub(crate) clients: Vec<Client>,
-    pub(crate) ambushes: Vec<Ambush>,
+    pub(crate) triggers: Vec<FaultTrigger>,
     /// The tools that run or have ended, each with its end and its output.
-    pub(crate) tools: BTreeMap<ProcessId, (Option<End>, String)>,
+    pub(crate) tools: BTreeMap<ProcessId, (Option<ProcessExit>, String)>,
     /// The config that a node has suggested for reclaiming ownership of the bucket.
     pub(crate) takeover: Option<String>,
     pub(crate) programs: &'a Programs,
@@ -79,25 +79,25 @@ impl<'a> World<'a> {
         let mut kernel = Kernel::new(Random::new(random.next_u64()));
         kernel.network.max_latency_ns = [1, 1, 10][random.below(3) as usize] * MILLISECOND;
         kernel.max_sync_ns = [1, 5, 40][random.below(3) as usize] * MILLISECOND;
-        let (machines, clients, ambushes, tools, started_clients) = Default::default();
-        let (witness, root) = (Witness::new(plan.syncs_all), root.to_owned());
+        let (machines, clients, triggers, tools, started_clients) = Default::default();
+        let (checker, root) = (InvariantChecker::new(plan.syncs_all), root.to_owned());
         if is_tiered {
             plan.add_tiering(&mut random);
             kernel.network.serve(STORE, STORE_PORT);
         }
         let store = Store::new(Random::new(!seed));
-        World { kernel, store, witness, plan, random, machines, clients, ambushes, tools, takeover: None, programs, root, started_clients }
+        World { kernel, store, checker, plan, random, machines, clients, triggers, tools, takeover: None, programs, root, started_clients }
     }
 
-    pub(crate) fn tell(&self, who: &str, what: &str) {
-        if self.programs.tells.is_some() {
+    pub(crate) fn log_event(&self, who: &str, what: &str) {
+        if self.programs.log_filter.is_some() {
             let _ = writeln!(std::io::stdout(), "{:9.4} {who:10} {what}", self.kernel.now_ns as f64 / SECOND as f64);
         }
     }
 
     fn spawn(&mut self, host: Host, path: &Path, directory: PathBuf, arguments: Vec<String>, max_open_files: u64) -> Result<ProcessId> {
         // Use the same level whether or not logs are shown, because logging affects scheduling.
-        let level = self.programs.tells.clone().filter(|filter| !filter.is_empty()).unwrap_or_else(|| "info".to_owned());
+        let level = self.programs.log_filter.clone().filter(|filter| !filter.is_empty()).unwrap_or_else(|| "info".to_owned());
         let variables = [
             ("RUST_LOG", &*level),
             ("TZ", "UTC0"),
@@ -112,7 +112,7 @@ impl<'a> World<'a> {
 
     /// Starts one of ottla's tools in a directory.
     pub(crate) fn tool(&mut self, directory: PathBuf, command: &str) -> Result<ProcessId> {
-        self.tell("operator", command);
+        self.log_event("operator", command);
         let process = self.spawn(OPERATOR, &self.programs.ottla, directory, command.split(' ').map(str::to_owned).collect(), 4096)?;
         self.tools.insert(process, (None, String::new()));
         Ok(process)
@@ -123,7 +123,7 @@ impl<'a> World<'a> {
         self.run_until(120 * SECOND, |world| world.tools[&tool].0.is_some())?;
         self.kernel.kill(tool);
         let (end, output) = &self.tools[&tool];
-        Ok((*end != Some(End::Exit(0))).then(|| output.clone()))
+        Ok((*end != Some(ProcessExit::Exit(0))).then(|| output.clone()))
     }
 
     /// Returns the brokers' addresses in a random order.
@@ -141,14 +141,14 @@ impl<'a> World<'a> {
         (0..machine.disks.len()).filter(is_bad).chain(machine.missing_disks.iter().copied()).collect()
     }
 
-    pub(crate) fn spoil_disk(&mut self, index: usize, place: usize, health: Health) {
-        self.tell("fault", &format!("disk {place} of node {} is {health:?}", self.machines[index].host));
+    pub(crate) fn fail_disk(&mut self, index: usize, place: usize, health: Health) {
+        self.log_event("fault", &format!("disk {place} of node {} is {health:?}", self.machines[index].host));
         self.kernel.set_health(self.machines[index].disks[place], health);
         self.machines[index].life.iter_mut().for_each(|life| life.bad_disks.extend([place]));
         for life in self.machines.iter_mut().filter_map(|machine| machine.life.as_mut()) {
-            life.has_met_full_disk |= matches!(health, Health::Full(_));
+            life.saw_full_disk |= matches!(health, Health::Full(_));
         }
-        self.witness.stopped_cleanly.remove(&self.machines[index].id());
+        self.checker.stopped_cleanly.remove(&self.machines[index].id());
     }
 
     /// Starts a node unless it runs.
@@ -160,15 +160,15 @@ impl<'a> World<'a> {
         }
         machine.write_mount_tables(self.plan.has_fstab)?;
         let (host, directory) = (machine.host, machine.directory.clone());
-        self.tell(&format!("node {host}"), "is started");
+        self.log_event(&format!("node {host}"), "is started");
         let arguments = ["serve", "--config", "server.properties"].map(str::to_owned).to_vec();
         let process = self.spawn(host, &self.programs.ottla, directory, arguments, self.plan.max_open_files)?;
         let damage = self.machines[index].damage.iter().filter(|damage| damage.is_there()).cloned().collect();
-        let has_met_full_disk =
+        let saw_full_disk =
             self.machines.iter().flat_map(|it| &it.disks).any(|disk| matches!(self.kernel.disks[*disk].health, Health::Full(_)));
         self.machines[index].life =
-            Some(Life { process, bad_disks: self.bad_disks(index), has_met_full_disk, damage, ..Default::default() });
-        self.machines[index].node().iter().for_each(|node| self.witness.starts(node));
+            Some(Incarnation { process, bad_disks: self.bad_disks(index), saw_full_disk, damage, ..Default::default() });
+        self.machines[index].node().iter().for_each(|node| self.checker.starts(node));
         self.begins(index, Work::Start);
         Ok(())
     }
@@ -177,8 +177,8 @@ impl<'a> World<'a> {
     pub(crate) fn kill(&mut self, index: usize) {
         self.machines[index].starts_at_ns = None;
         if let Some(life) = self.machines[index].life.take() {
-            self.tell(&format!("node {}", self.machines[index].host), "is killed");
-            self.witness.stopped_cleanly.remove(&self.machines[index].id());
+            self.log_event(&format!("node {}", self.machines[index].host), "is killed");
+            self.checker.stopped_cleanly.remove(&self.machines[index].id());
             self.kernel.kill(life.process);
         }
     }
@@ -186,20 +186,20 @@ impl<'a> World<'a> {
     pub(crate) fn cut_power(&mut self, index: usize) -> Result<()> {
         self.kill(index);
         let machine = &self.machines[index];
-        self.tell(&format!("node {}", machine.host), "loses its power");
-        self.witness.forgets(machine.id(), Amnesia::PowerCut);
+        self.log_event(&format!("node {}", machine.host), "loses its power");
+        self.checker.note_data_loss(machine.id(), DataLoss::PowerCut);
         self.kernel.cut_power(machine.host, &machine.disks)
     }
 
     /// Stops a node as a service manager does: with SIGTERM, and with SIGKILL if that takes too long.
-    pub(crate) fn stop(&mut self, index: usize, patience_ns: u64) -> Result<()> {
+    pub(crate) fn stop(&mut self, index: usize, timeout_ns: u64) -> Result<()> {
         if let Some(life) = &mut self.machines[index].life {
             life.is_stopping = true;
             let process = life.process;
-            self.tell(&format!("node {}", self.machines[index].host), "is sent SIGTERM");
+            self.log_event(&format!("node {}", self.machines[index].host), "is sent SIGTERM");
             self.kernel.terminate(process)?;
             self.begins(index, Work::Stop);
-            self.run_until(patience_ns, |world| world.machines[index].process() != Some(process))?;
+            self.run_until(timeout_ns, |world| world.machines[index].process() != Some(process))?;
         }
         self.kill(index);
         Ok(())
@@ -208,7 +208,7 @@ impl<'a> World<'a> {
     fn spawn_client(&mut self, role: Role, host: Host, topics: Vec<(String, i32)>) -> Result<ProcessId> {
         self.started_clients += 1;
         let (name, group_protocol) = (format!("c{}", self.started_clients), self.plan.group_protocol.to_owned());
-        self.tell(&format!("{role:?}"), &format!("is started as {name} on {host}"));
+        self.log_event(&format!("{role:?}"), &format!("is started as {name} on {host}"));
         let task = Task { role, name, servers: self.bootstrap_servers(), topics, group_protocol };
         let arguments = vec!["load".to_owned(), serde_json::to_string(&task)?];
         self.spawn(host, &self.programs.simulator, self.root.clone(), arguments, 4096)
@@ -234,12 +234,12 @@ impl<'a> World<'a> {
     }
 
     fn begins(&mut self, index: usize, work: Work) {
-        self.ambushes.iter_mut().filter(|ambush| ambush.machine == index).for_each(|ambush| ambush.begins(work));
+        self.triggers.iter_mut().filter(|trigger| trigger.machine == index).for_each(|trigger| trigger.begins(work));
     }
 
     /// Runs until a condition holds, and returns whether it did in time.
-    pub(crate) fn run_until(&mut self, patience_ns: u64, mut holds: impl FnMut(&mut Self) -> bool) -> Result<bool> {
-        let deadline_ns = self.kernel.now_ns + patience_ns;
+    pub(crate) fn run_until(&mut self, timeout_ns: u64, mut holds: impl FnMut(&mut Self) -> bool) -> Result<bool> {
+        let deadline_ns = self.kernel.now_ns + timeout_ns;
         while !holds(self) {
             if self.kernel.now_ns >= deadline_ns {
                 return Ok(false);
@@ -253,75 +253,75 @@ impl<'a> World<'a> {
         let deadline_ns = self.kernel.now_ns + duration_ns;
         loop {
             let starts = self.machines.iter().map(|it| it.starts_at_ns).chain(self.clients.iter().map(|it| it.starts_at_ns));
-            let blows = self.ambushes.iter().map(|it| it.strikes_at_ns).chain(self.machines.iter().map(|it| it.life.as_ref()?.wakes_at_ns));
+            let blows = self.triggers.iter().map(|it| it.strikes_at_ns).chain(self.machines.iter().map(|it| it.life.as_ref()?.wakes_at_ns));
             let due_ns = starts.chain(blows).chain([self.store.next_due_ns()]).flatten().fold(deadline_ns, u64::min);
             let event = self.kernel.run_until(due_ns)?;
             if self.plan.tiering.is_some() {
-                self.witness.time_passes(((WALL_LEAD_NS + self.kernel.now_ns) / MILLISECOND) as i64);
+                self.checker.time_passes(((WALL_OFFSET_NS + self.kernel.now_ns) / MILLISECOND) as i64);
             }
             match event {
                 Some(event) => self.handle(event)?,
                 None if due_ns == deadline_ns => return Ok(()),
-                None => self.do_what_is_due()?,
+                None => self.run_due_actions()?,
             }
         }
     }
 
-    fn do_what_is_due(&mut self) -> Result<()> {
+    fn run_due_actions(&mut self) -> Result<()> {
         let now_ns = self.kernel.now_ns;
         let is_due = |at_ns: Option<u64>| at_ns.is_some_and(|at_ns| at_ns <= now_ns);
-        if let Some(index) = self.ambushes.iter().position(|ambush| is_due(ambush.strikes_at_ns)) {
-            let ambush = self.ambushes.remove(index);
-            self.tell("fault", &format!("{ambush:?}"));
-            match ambush.work {
-                Work::Upload => self.witness.reach("crash points in uploads"),
-                Work::Expiry => self.witness.reach("crash points in expiries"),
-                Work::Rebuild => self.witness.reach("crash points in rebuilds"),
+        if let Some(index) = self.triggers.iter().position(|trigger| is_due(trigger.strikes_at_ns)) {
+            let trigger = self.triggers.remove(index);
+            self.log_event("fault", &format!("{trigger:?}"));
+            match trigger.work {
+                Work::Upload => self.checker.reach("crash points in uploads"),
+                Work::Expiry => self.checker.reach("crash points in expiries"),
+                Work::Rebuild => self.checker.reach("crash points in rebuilds"),
                 _ => {}
             }
-            match ambush.blow {
-                Blow::Pause => {
-                    if let Some(life) = &mut self.machines[ambush.machine].life {
+            match trigger.blow {
+                TriggerAction::Pause => {
+                    if let Some(life) = &mut self.machines[trigger.machine].life {
                         life.wakes_at_ns = Some(now_ns + 4 * SECOND + self.random.below(16 * SECOND));
                         self.kernel.set_paused(life.process, true);
                     }
                     return Ok(());
                 }
-                Blow::Kill => self.kill(ambush.machine),
-                Blow::PowerCut => self.cut_power(ambush.machine)?,
-                Blow::Disk(health) => {
-                    let place = self.random.below(self.machines[ambush.machine].disks.len() as u64) as usize;
-                    self.spoil_disk(ambush.machine, place, health);
+                TriggerAction::Kill => self.kill(trigger.machine),
+                TriggerAction::PowerCut => self.cut_power(trigger.machine)?,
+                TriggerAction::Disk(health) => {
+                    let place = self.random.below(self.machines[trigger.machine].disks.len() as u64) as usize;
+                    self.fail_disk(trigger.machine, place, health);
                     return Ok(());
                 }
             }
-            let again = ambush.again();
+            let again = trigger.again();
             let most_ns = if again.is_some() { 100 * MILLISECOND } else { 3 * SECOND };
-            self.machines[ambush.machine].starts_at_ns = Some(now_ns + self.random.below(most_ns));
-            self.ambushes.extend(again);
+            self.machines[trigger.machine].starts_at_ns = Some(now_ns + self.random.below(most_ns));
+            self.triggers.extend(again);
         } else if let Some(index) = self.machines.iter().position(|machine| is_due(machine.starts_at_ns)) {
             self.start(index)?;
         } else if let Some(index) = self.clients.iter().position(|client| is_due(client.starts_at_ns)) {
             self.start_client(index)?;
         } else if let Some(exchange) = self.store.serve(&mut self.kernel.network, now_ns)? {
-            self.show_exchange(exchange);
+            self.on_store_request(exchange);
         } else if let Some(life) = self.machines.iter_mut().filter_map(|it| it.life.as_mut()).find(|life| is_due(life.wakes_at_ns)) {
             life.wakes_at_ns = None;
             self.kernel.set_paused(life.process, false);
-            self.tell("cure", "a paused process wakes up");
+            self.log_event("cure", "a paused process wakes up");
         }
         Ok(())
     }
 
     /// Passes an executed object store request to the invariant checker and the fault triggers.
-    fn show_exchange(&mut self, Exchange { from, operation, keys, ailment, status }: Exchange) {
-        let ill = ailment.map_or(String::new(), |ailment| format!(", {ailment:?}"));
-        self.tell("store", &format!("{operation:?} {} from node {from}: {status:?}{ill}", keys.join(" ")));
-        if ailment.is_some() {
-            self.witness.reach("requests that met a fault of the store");
+    fn on_store_request(&mut self, Exchange { from, operation, keys, store_fault, status }: Exchange) {
+        let ill = store_fault.map_or(String::new(), |store_fault| format!(", {store_fault:?}"));
+        self.log_event("store", &format!("{operation:?} {} from node {from}: {status:?}{ill}", keys.join(" ")));
+        if store_fault.is_some() {
+            self.checker.reach("requests that met a fault of the store");
         }
         for key in keys.iter().filter(|_| matches!(operation, Operation::Put | Operation::Delete)) {
-            self.witness.object_changed(key, self.store.object(key));
+            self.checker.object_changed(key, self.store.object(key));
         }
         if let Some(index) = self.machines.iter().position(|machine| machine.host == from && machine.life.is_some()) {
             self.operates(index, keys.first().and_then(|key| Work::of_request(operation, key)));
@@ -330,7 +330,7 @@ impl<'a> World<'a> {
 
     fn operates(&mut self, index: usize, work: Option<Work>) {
         work.into_iter().for_each(|work| self.begins(index, work));
-        self.ambushes.iter_mut().filter(|it| it.machine == index).for_each(|it| it.counts_operation(self.kernel.now_ns));
+        self.triggers.iter_mut().filter(|it| it.machine == index).for_each(|it| it.counts_operation(self.kernel.now_ns));
     }
 
     fn machine_of(&self, process: ProcessId) -> Option<usize> {
@@ -344,17 +344,17 @@ impl<'a> World<'a> {
             Event::Sent { process, connection, is_server, bytes } => {
                 let index = self.machine_of(process);
                 let node = index.and_then(|index| self.machines[index].node());
-                if self.witness.sent(node.as_ref(), connection, is_server, &bytes)? {
+                if self.checker.sent(node.as_ref(), connection, is_server, &bytes)? {
                     index.into_iter().for_each(|index| self.begins(index, Work::Installation));
                 }
                 let machines = &self.machines;
                 let running =
                     |image: &MetadataImage, id| Some(&machines[registered(machines, image, id)?]).filter(|it| it.is_ready())?.node();
-                self.witness.check_joined(running);
+                self.checker.check_joined(running);
             }
             Event::Changed { process, operation, path } => {
                 let Some(index) = self.machine_of(process) else { return Ok(()) };
-                self.show_change(index, operation, &path)?;
+                self.on_file_change(index, operation, &path)?;
                 self.operates(index, Work::of(operation, &path));
             }
             Event::Printed { process, is_error, line } => self.printed(process, is_error, line)?,
@@ -364,7 +364,7 @@ impl<'a> World<'a> {
     }
 
     /// Passes a node's file change to the invariant checker.
-    fn show_change(&mut self, index: usize, operation: FileOperation, path: &Path) -> Result<()> {
+    fn on_file_change(&mut self, index: usize, operation: FileOperation, path: &Path) -> Result<()> {
         let machine = &self.machines[index];
         let Some(node) = machine.node() else { return Ok(()) };
         let has_suffix = |suffix| path.to_string_lossy().ends_with(suffix);
@@ -378,25 +378,25 @@ impl<'a> World<'a> {
         );
         match operation {
             _ if self.plan.tiering.is_none() => {}
-            FileOperation::Write if has_suffix(".log") => self.witness.measure(path),
-            FileOperation::Rename if has_suffix(".log.deleted") => self.witness.segment_left(&node, path),
-            FileOperation::Remove if has_suffix(".log") => self.witness.segment_left(&node, path),
-            FileOperation::Create if has_suffix(".log") => self.witness.segment_came(&node, path),
+            FileOperation::Write if has_suffix(".log") => self.checker.measure(path),
+            FileOperation::Rename if has_suffix(".log.deleted") => self.checker.segment_removed(&node, path),
+            FileOperation::Remove if has_suffix(".log") => self.checker.segment_removed(&node, path),
+            FileOperation::Create if has_suffix(".log") => self.checker.segment_created(&node, path),
             _ => {}
         }
         match operation {
-            FileOperation::SyncAll => self.witness.reach("syncs of a whole file system"),
+            FileOperation::SyncAll => self.checker.reach("syncs of a whole file system"),
             FileOperation::Rename if has_suffix("-delete") => {
                 let disks = machine.disks.iter().map(|&disk| &self.kernel.disks[disk]);
                 let failed: Vec<_> = disks.filter(|disk| disk.health == Health::Broken).map(|disk| disk.root.clone()).collect();
-                self.witness.discarded(&node, path, &failed)?;
+                self.checker.discarded(&node, path, &failed)?;
             }
-            FileOperation::Rename => self.witness.renamed(&node, path)?,
+            FileOperation::Rename => self.checker.renamed(&node, path)?,
             // A repair writes into an old segment.
             FileOperation::Write if machine.life.iter().flat_map(|life| &life.damage).any(|damage| damage.path == path) => {}
             FileOperation::Write if has_suffix(".log") => files::appended(&node, path)?,
             FileOperation::Truncate | FileOperation::Remove if has_suffix(".log") && machine.is_starting() => {
-                self.witness.recovered(&node, path);
+                self.checker.recovered(&node, path);
             }
             _ => {}
         }
@@ -408,7 +408,7 @@ impl<'a> World<'a> {
         let index = self.machine_of(process);
         let who = index.map(|index| format!("node {}", self.machines[index].host)).or(role.map(|role| format!("{role:?}")));
         // Strip the node's timestamp, which duplicates the simulator's.
-        self.tell(who.as_deref().unwrap_or("tool"), line.split_once("Z ").filter(|_| line.starts_with("20")).map_or(&line, |it| it.1));
+        self.log_event(who.as_deref().unwrap_or("tool"), line.split_once("Z ").filter(|_| line.starts_with("20")).map_or(&line, |it| it.1));
         require!(!line.contains("panicked at"), "nothing_panics", "{}: {line}", who.unwrap_or_default());
         index.filter(|_| line.contains(REBUILD_BEGINS)).into_iter().for_each(|index| self.begins(index, Work::Rebuild));
         if line.contains("another cluster with the same id") {
@@ -421,50 +421,50 @@ impl<'a> World<'a> {
         } else if let Some((_, output)) = self.tools.get_mut(&process) {
             *output += &(line + "\n");
         } else if let Some(role) = role.filter(|_| !is_error) {
-            self.witness.reported(role, serde_json::from_str(&line).context("a client's report")?)?;
+            self.checker.reported(role, serde_json::from_str(&line).context("a client's report")?)?;
         }
         Ok(())
     }
 
-    fn ended(&mut self, process: ProcessId, end: End) -> Result<()> {
-        require!(end != End::Signal(Signal::SIGXCPU), "nothing_spins", "a program loops without a system call");
+    fn ended(&mut self, process: ProcessId, end: ProcessExit) -> Result<()> {
+        require!(end != ProcessExit::Signal(Signal::SIGXCPU), "nothing_spins", "a program loops without a system call");
         let again_ns = Some(self.kernel.now_ns + SECOND);
         if let Some((tool, _)) = self.tools.get_mut(&process) {
             *tool = Some(end);
         } else if let Some(client) = self.clients.iter_mut().find(|client| client.process == Some(process)) {
-            (client.process, client.starts_at_ns) = (None, again_ns.filter(|_| end != End::Exit(0)));
+            (client.process, client.starts_at_ns) = (None, again_ns.filter(|_| end != ProcessExit::Exit(0)));
         } else if let Some(index) = self.machine_of(process) {
             let has_twin = self.machines.iter().filter(|other| other.node_id == self.machines[index].node_id).count() > 1;
             let machine = &mut self.machines[index];
             let (life, id, host) = (machine.life.take().context("a life")?, machine.id(), machine.host);
-            let is_unfenced = self.witness.image().cluster.broker(id).is_some_and(|broker| !broker.fenced);
-            let is_true = |cause: Cause| match cause {
-                Cause::DiskFault => !life.bad_disks.is_empty(),
-                Cause::DamagedMetadata => life.had_damaged_metadata(),
-                Cause::NoController => !life.is_ready,
-                Cause::FullController => !life.is_ready && life.has_met_full_disk,
+            let is_unfenced = self.checker.image().cluster.broker(id).is_some_and(|broker| !broker.fenced);
+            let is_true = |cause: ExitCause| match cause {
+                ExitCause::DiskFault => !life.bad_disks.is_empty(),
+                ExitCause::DamagedMetadata => life.had_damaged_metadata(),
+                ExitCause::NoController => !life.is_ready,
+                ExitCause::FullController => !life.is_ready && life.saw_full_disk,
                 // A controller that has just become active gives one more session to a process that
                 // was killed, or that stopped while it was cut off.
-                Cause::SecondProcess => has_twin || (!life.is_ready && (is_unfenced || !self.witness.stopped_cleanly.contains(&id))),
-                Cause::WrongFormat => machine.is_misformatted,
+                ExitCause::SecondProcess => has_twin || (!life.is_ready && (is_unfenced || !self.checker.stopped_cleanly.contains(&id))),
+                ExitCause::WrongFormat => machine.is_misformatted,
             };
             let is_named =
-                ENDINGS.iter().any(|&(words, cause)| is_true(cause) && life.last_error.to_lowercase().contains(&words.to_lowercase()));
+                EXIT_MESSAGES.iter().any(|&(words, cause)| is_true(cause) && life.last_error.to_lowercase().contains(&words.to_lowercase()));
             let is_named = is_named || life.damaged_metadata().any(|file| life.last_error.contains(file));
-            let was_asked = life.is_stopping && matches!(end, End::Exit(0) | End::Signal(Signal::SIGTERM));
+            let was_asked = life.is_stopping && matches!(end, ProcessExit::Exit(0) | ProcessExit::Signal(Signal::SIGTERM));
             require!(
-                was_asked || (end == End::Exit(1) && is_named),
+                was_asked || (end == ProcessExit::Exit(1) && is_named),
                 "nodes_end_for_a_named_cause",
                 "node {host}, {end:?}: {}",
                 life.last_error
             );
             machine.starts_at_ns = again_ns.filter(|_| !life.is_stopping);
             if !life.bad_disks.is_empty() || life.had_damaged_metadata() || has_twin || (life.is_ready && !was_asked) {
-                self.witness.stopped_cleanly.remove(&id);
+                self.checker.stopped_cleanly.remove(&id);
             } else if life.is_ready {
-                self.witness.stopped_cleanly.insert(id);
+                self.checker.stopped_cleanly.insert(id);
             }
-            self.tell(&format!("node {host}"), &format!("has ended: {end:?}"));
+            self.log_event(&format!("node {host}"), &format!("has ended: {end:?}"));
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use crate::error::StreamsError;
 use crate::record::RecordContext;
 
 /// A cached change that is not yet written to the changelog or forwarded.
-pub(crate) struct Held {
+pub(crate) struct CachedChange {
     /// The value that the next operators saw last.
     pub old: Option<Blob>,
     pub new: Option<Blob>,
@@ -25,7 +25,7 @@ struct Slot {
     value: Option<Blob>,
     /// The committed store may have this key, so a deletion must reach it.
     committed: bool,
-    held: Option<Held>,
+    held: Option<CachedChange>,
 }
 
 impl Slot {
@@ -82,18 +82,18 @@ impl Buffer {
 enum Undo {
     Created { store: usize },
     Replaced { store: usize, at: usize, value: Option<Blob> },
-    Held { store: usize, at: usize, held: Option<Held> },
+    Held { store: usize, at: usize, held: Option<CachedChange> },
     Register(Register, i64),
 }
 
 /// A range of keys: `from <= key < to`.
 #[derive(Clone)]
-pub(crate) struct Span {
+pub(crate) struct KeyRange {
     pub from: Vec<u8>,
     pub to: Option<Vec<u8>>,
 }
 
-impl Span {
+impl KeyRange {
     pub(crate) fn is_empty(&self) -> bool {
         self.to.as_ref().is_some_and(|to| *to <= self.from)
     }
@@ -199,12 +199,12 @@ impl State {
             }
             None => {
                 buffer.holding.push(at);
-                self.held_bytes += slot.key.len() + size_of::<Held>();
+                self.held_bytes += slot.key.len() + size_of::<CachedChange>();
                 old
             }
         };
         self.order += 1;
-        slot.held = Some(Held { old, new: slot.value.clone(), record, order: self.order });
+        slot.held = Some(CachedChange { old, new: slot.value.clone(), record, order: self.order });
         self.journal.push(Undo::Held { store, at, held });
     }
 
@@ -214,7 +214,7 @@ impl State {
     }
 
     /// Drains one store's cached changes, in the order of their last writes.
-    pub(crate) fn release(&mut self, store: usize) -> Vec<(Blob, Held)> {
+    pub(crate) fn release(&mut self, store: usize) -> Vec<(Blob, CachedChange)> {
         let Buffer { slots, holding, .. } = &mut self.buffers[store];
         let take = |at: usize| slots.get_mut(at).and_then(|slot| Some((slot.key.clone(), slot.held.take()?)));
         let mut all: Vec<_> = holding.drain(..).filter_map(take).collect();
@@ -223,7 +223,7 @@ impl State {
     }
 
     /// The first `limit` entries of the span, or the last ones backwards.
-    pub(crate) fn page(&mut self, store: usize, span: &Span, reverse: bool, limit: usize) -> Result<Vec<(Blob, Blob)>, StreamsError> {
+    pub(crate) fn page(&mut self, store: usize, span: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<(Blob, Blob)>, StreamsError> {
         let mut page = Vec::new();
         if span.is_empty() {
             return Ok(page);

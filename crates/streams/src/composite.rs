@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_stay_as_they_are() {
+    fn encoding_is_stable() {
         assert_eq!(bytes(&("a\0".to_owned(), -2_i16, None::<bool>)), b"\x02a\0\xff\0\0\x02\x7f\xfe\x01\0");
         assert_eq!(bytes(&vec![1_u16, 0]), b"\x02\0\x01\x02\0\0\0");
         assert_eq!(bytes(&HashMap::from([(2_i8, 'b'), (-1, 'a')])), b"\x02\x7f\x02a\0\0\x02\x82\x02b\0\0\0");
@@ -216,7 +216,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn tuples_come_back_and_keep_their_order(a in key(), b in key()) {
+        fn tuples_round_trip_and_preserve_order(a in key(), b in key()) {
             prop_assert_eq!(read::<Key>(&bytes(&a)).unwrap(), Some(a.clone()));
             prop_assert_eq!(bytes(&a).partial_cmp(&bytes(&b)), a.partial_cmp(&b));
         }
@@ -230,7 +230,7 @@ mod tests {
         }
 
         #[test]
-        fn a_value_that_is_cut_or_followed_by_more_is_an_error(key in key(), cut in any::<prop::sample::Index>()) {
+        fn truncated_or_trailing_bytes_are_an_error(key in key(), cut in any::<prop::sample::Index>()) {
             let whole = bytes(&vec![key]);
             prop_assert!(read::<Vec<Key>>(&whole[..cut.index(whole.len())]).is_err());
             prop_assert!(read::<Vec<Key>>(&[&whole[..], &[0]].concat()).is_err());

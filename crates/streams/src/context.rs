@@ -8,10 +8,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::protocol::batch::RecordHeader;
 
-use crate::buffer::{Span, State};
+use crate::buffer::{KeyRange, State};
 use crate::byte_store::{Blob, ByteStore};
 use crate::description::{Changelog, Description, StoreKind};
 use crate::error::{BoxError, Stage, StreamsError, Unavailable};
@@ -84,7 +84,7 @@ pub(crate) struct Cx {
     /// The timestamp that the source gave the current record.
     pub arrived: i64,
     /// The topic and offset of the record that last advanced `stream_time`.
-    pub mover: (Arc<str>, i64),
+    pub advanced_by: (Arc<str>, i64),
     /// Each warning that was logged, by its subject.
     pub warnings: Vec<(String, String)>,
     /// Buffers for a sink's key and value.
@@ -118,7 +118,7 @@ impl Cx {
             stream_time: -1,
             knows_times: false,
             arrived: -1,
-            mover: ("".into(), -1),
+            advanced_by: ("".into(), -1),
             warnings: Vec::new(),
             scratch: Default::default(),
             fatal: None,
@@ -134,10 +134,10 @@ impl Cx {
         (self.record.timestamp, self.arrived) = (timestamp, timestamp);
         if timestamp > self.stream_time {
             self.stream_time = timestamp;
-            if !Arc::ptr_eq(&self.mover.0, &self.record.topic) {
-                self.mover.0 = self.record.topic.clone();
+            if !Arc::ptr_eq(&self.advanced_by.0, &self.record.topic) {
+                self.advanced_by.0 = self.record.topic.clone();
             }
-            self.mover.1 = self.record.offset;
+            self.advanced_by.1 = self.record.offset;
         }
         Ok(())
     }
@@ -180,7 +180,7 @@ impl Cx {
         self.state.get(store, key).map_err(|error| self.stop(error))
     }
 
-    pub(crate) fn page(&mut self, store: usize, span: &Span, reverse: bool, limit: usize) -> Result<Vec<(Blob, Blob)>, StreamsError> {
+    pub(crate) fn page(&mut self, store: usize, span: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<(Blob, Blob)>, StreamsError> {
         self.state.page(store, span, reverse, limit).map_err(|error| self.stop(error))
     }
 
@@ -261,7 +261,7 @@ impl Cx {
         let name = &description.stores[store].name;
         self.warn_once(name, |cx| {
             let RecordContext { topic, partition, offset, timestamp, .. } = &cx.record;
-            let cause = match &cx.mover {
+            let cause = match &cx.advanced_by {
                 (_, -1) => "before this task started".to_owned(),
                 (topic, offset) => format!("by offset {offset} of {topic}-{partition}"),
             };
@@ -334,7 +334,7 @@ impl Cx {
         tracing::warn!(
             application = self.description.application_id,
             "cannot {stage} the record at offset {offset} of {topic}-{partition}, and skips it: {}",
-            inert::line(&message)
+            escape::line(&message)
         );
         if settings.dead_letter_topic.is_some() {
             let causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |error| error.source());

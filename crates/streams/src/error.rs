@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
 /// The error of a closure or a format. `?` turns any error, and any text, into one.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -18,7 +18,7 @@ pub enum StreamsError {
     #[error("{0}")]
     Config(String),
     /// A record failed, and its handler did not skip it.
-    #[error("cannot {stage} the record at offset {offset} of {topic}-{partition}: {}", inert::line(message))]
+    #[error("cannot {stage} the record at offset {offset} of {topic}-{partition}: {}", escape::line(message))]
     #[non_exhaustive]
     Record {
         /// Where it failed.

@@ -4,13 +4,13 @@
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
-use crate::buffer::Span;
+use crate::buffer::KeyRange;
 use crate::layout::{INDEX, prefixed, rows_of};
 use crate::order::{Order, SIGN};
 
 #[derive(Clone)]
-pub(crate) struct Stretch {
-    pub span: Span,
+pub(crate) struct ScanRange {
+    pub span: KeyRange,
     /// The keys ascend when the span is read from its end.
     pub reverse: bool,
 }
@@ -19,8 +19,8 @@ type KeyBound = Bound<Vec<u8>>;
 
 impl Order {
     /// Returns the byte ranges for a key range, in key order. An unbounded range is in byte order.
-    pub(crate) fn stretches(self, from: KeyBound, to: KeyBound, versioned: bool) -> Vec<Stretch> {
-        let stretch = |(from, to, reverse)| Stretch { span: span(from, to, versioned), reverse };
+    pub(crate) fn scan_ranges(self, from: KeyBound, to: KeyBound, versioned: bool) -> Vec<ScanRange> {
+        let stretch = |(from, to, reverse)| ScanRange { span: span(from, to, versioned), reverse };
         self.split_at_zero(from, to).into_iter().map(stretch).filter(|stretch| !stretch.span.is_empty()).collect()
     }
 
@@ -48,8 +48,8 @@ impl Order {
     }
 }
 
-fn span(from: KeyBound, to: KeyBound, versioned: bool) -> Span {
-    let rows = |key: Vec<u8>| if versioned { prefixed(rows_of(&key)) } else { Span { to: Some([&key[..], &[0]].concat()), from: key } };
+fn span(from: KeyBound, to: KeyBound, versioned: bool) -> KeyRange {
+    let rows = |key: Vec<u8>| if versioned { prefixed(rows_of(&key)) } else { KeyRange { to: Some([&key[..], &[0]].concat()), from: key } };
     let from = match from {
         Included(key) => rows(key).from,
         Excluded(key) => rows(key).to.unwrap_or_default(),
@@ -60,7 +60,7 @@ fn span(from: KeyBound, to: KeyBound, versioned: bool) -> Span {
         Excluded(key) => Some(rows(key).from),
         Unbounded => versioned.then(|| vec![INDEX]),
     };
-    Span { from, to }
+    KeyRange { from, to }
 }
 
 /// Serializes a key bound.

@@ -4,7 +4,7 @@
 //! has two entries for a row: `00 key time:8 extra` holds the value, and `01 time:8 key extra` finds
 //! the rows that close or expire next. There the key is escaped, which keeps the order of keys.
 
-use crate::buffer::Span;
+use crate::buffer::KeyRange;
 use crate::byte_store::Blob;
 use crate::description::StoreKind;
 use crate::error::StreamsError;
@@ -94,9 +94,9 @@ pub(crate) fn unstamped(stored: &[u8]) -> Result<(i64, &[u8]), StreamsError> {
 }
 
 /// All keys that start with `prefix`.
-pub(crate) fn prefixed(prefix: Vec<u8>) -> Span {
+pub(crate) fn prefixed(prefix: Vec<u8>) -> KeyRange {
     let to = prefix.iter().rposition(|byte| *byte != 0xff).map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
-    Span { from: prefix, to }
+    KeyRange { from: prefix, to }
 }
 
 /// The key of a row in a time-indexed store.
@@ -164,8 +164,8 @@ pub(crate) fn rows_of(key: &[u8]) -> Vec<u8> {
 }
 
 /// The keys that have a time from `first` to `last` after `prefix`.
-pub(crate) fn between(prefix: &[u8], first: i64, last: i64) -> Span {
-    Span { from: [prefix, &sortable(first)].concat(), to: prefixed([prefix, &sortable(last)].concat()).to }
+pub(crate) fn between(prefix: &[u8], first: i64, last: i64) -> KeyRange {
+    KeyRange { from: [prefix, &sortable(first)].concat(), to: prefixed([prefix, &sortable(last)].concat()).to }
 }
 
 /// The time in a key that starts with one byte and a time.
@@ -198,7 +198,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn keys_come_back_and_keep_their_order(a in timed_key(), b in timed_key()) {
+        fn keys_round_trip_and_preserve_order(a in timed_key(), b in timed_key()) {
             prop_assert_eq!(&TimedKey::parse(&a.row())?, &a);
             prop_assert_eq!(&TimedKey::parse(&a.index())?, &a);
             prop_assert_eq!(a.row().cmp(&b.row()), (&a.key, a.time, a.extra).cmp(&(&b.key, b.time, b.extra)));

@@ -1,6 +1,6 @@
 //! Topics known only at run time: pattern subscriptions and dynamically routed outputs.
 
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_name;
 
@@ -92,7 +92,7 @@ impl Description {
 
     /// Checks that a record may be routed to this topic.
     pub(crate) fn check_chosen(&self, topic: &str) -> Result<(), String> {
-        topic_name::validate(topic).map_err(|cause| inert::line(&cause).to_string())?;
+        topic_name::validate(topic).map_err(|cause| escape::line(&cause).to_string())?;
         if self.is_internal(topic) {
             Err(format!("it has chosen the internal topic {topic}"))
         } else if self.is_matched(topic) {

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_are_javas() {
+    fn encoding_matches_java() {
         assert_eq!(STANDARD.decode(encode(5, &[])).unwrap(), [2, 0, 0, 0, 0, 0, 0, 0, 5]);
         let text = encode(5, &[("s", 7)]);
         assert_eq!(STANDARD.decode(&text).unwrap()[9..], [0, 0, 0, 1, 0, 0, 0, 1, b's', 0, 0, 0, 0, 0, 0, 0, 7]);
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn an_added_number_does_not_pass_for_times() {
+    fn added_number_is_not_mistaken_for_stream_times() {
         let bare = with_number("", "n", 3);
         assert_eq!((decode(&bare), number(&bare, "n")), (None, Some(3)));
         assert_eq!(with_times(&bare), encode(-1, &[("n", 3)]));
@@ -78,7 +78,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_cut_map_is_refused(name in "[a-z]{0,9}", cut in 1..12_usize) {
+        fn truncated_map_is_rejected(name in "[a-z]{0,9}", cut in 1..12_usize) {
             let bytes = STANDARD.decode(encode(5, &[(&name, 7)])).unwrap();
             prop_assert_eq!(decode(&STANDARD.encode(&bytes[..bytes.len() - cut])), None);
         }

@@ -31,7 +31,7 @@ pub(crate) struct Timer {
 }
 
 /// An operator that buffers rows until stream time reaches them.
-pub(crate) struct Waiting {
+pub(crate) struct BufferingHook {
     /// How long the task must be idle before the clock moves the operator's time.
     pub idle_ms: Option<i64>,
     /// Advances time by the given ms and emits what is due. Called with 0 when a task starts.
@@ -39,11 +39,11 @@ pub(crate) struct Waiting {
 }
 
 #[derive(Default)]
-pub(crate) struct Entries {
+pub(crate) struct EntryPoints {
     /// In the order of `Subtopology::inputs`.
     pub sources: Vec<Source>,
     pub timers: Vec<Timer>,
-    pub waiting: Vec<Waiting>,
+    pub waiting: Vec<BufferingHook>,
     /// The operators that flush at the end of input, each with its topology-wide order.
     pub endings: Vec<(usize, TimeHook)>,
 }
@@ -57,7 +57,7 @@ pub(crate) struct StoreHooks {
 /// A compiled topology, shared by all tasks of the application.
 pub(crate) struct Plan {
     pub description: Arc<Description>,
-    pub entries: Vec<Entries>,
+    pub entries: Vec<EntryPoints>,
     pub stores: Vec<StoreHooks>,
     /// How many operators hold rows until the input ends.
     pub endings: usize,

@@ -3,13 +3,13 @@
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use crate::buffer::Span;
+use crate::buffer::KeyRange;
 use crate::byte_store::{Blob, ByteStore};
 use crate::codec::Data;
 use crate::description::{Description, StoreKind};
 use crate::error::{BoxError, StreamsError};
 use crate::format::{Format, Windowed};
-use crate::key_range::{Stretch, encoded};
+use crate::key_range::{ScanRange, encoded};
 use crate::layout::{INDEX, ROW, TimedKey, between, leading_time, prefixed, rows_of, unstamped};
 use crate::topic::Store;
 
@@ -94,11 +94,11 @@ impl<K: Data, V: Data> StoreReader<K, V> {
             return Err(self.wrong_kind("is not a table of keys and values; for windows use windows or all_windows"));
         }
         let bytes = |key: &K| self.key_bytes(key).map(Option::unwrap_or_default);
-        let stretches = self.key.order.stretches(encoded(keys.start_bound(), bytes)?, encoded(keys.end_bound(), bytes)?, versioned);
+        let scan_ranges = self.key.order.scan_ranges(encoded(keys.start_bound(), bytes)?, encoded(keys.end_bound(), bytes)?, versioned);
         let scans: Vec<_> =
-            self.parts.iter().flat_map(|part| stretches.iter().map(move |stretch| (part.clone(), stretch.clone()))).collect();
+            self.parts.iter().flat_map(|part| scan_ranges.iter().map(move |stretch| (part.clone(), stretch.clone()))).collect();
         let reader = self.clone();
-        Ok(Box::new(scans.into_iter().flat_map(move |((partition, part), Stretch { span, reverse })| {
+        Ok(Box::new(scans.into_iter().flat_map(move |((partition, part), ScanRange { span, reverse })| {
             let (reader, mut rows) = (reader.clone(), scan(part, reader.store, span, reverse).peekable());
             let mut previous = None;
             let next = move || {
@@ -135,7 +135,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         self.read_windows(prefixed(vec![ROW]), first, last)
     }
 
-    fn read_windows(&self, span: Span, first: i64, last: i64) -> Result<Entries<Windowed<K>, V>, StreamsError> {
+    fn read_windows(&self, span: KeyRange, first: i64, last: i64) -> Result<Entries<Windowed<K>, V>, StreamsError> {
         let size_ms = match self.kind() {
             StoreKind::Windows { size_ms } => Some(size_ms),
             StoreKind::Sessions => None,
@@ -206,7 +206,7 @@ pub(crate) fn inclusive(range: &impl RangeBounds<i64>) -> (i64, i64) {
 fn scan(
     part: Arc<dyn ByteStore>,
     store: usize,
-    span: Span,
+    span: KeyRange,
     reverse: bool,
 ) -> impl Iterator<Item = Result<(Blob, Blob), StreamsError>> + Send {
     let mut rest = Some(span);

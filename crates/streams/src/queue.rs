@@ -72,12 +72,12 @@ impl Queue {
         if self.in_front > 0 {
             self.in_front -= 1;
         } else {
-            self.turn();
+            self.swap_buffers();
         }
         Some((record, if record.has_headers { self.headers.pop_front() } else { None }))
     }
 
-    fn turn(&mut self) {
+    fn swap_buffers(&mut self) {
         match Arc::get_mut(&mut self.front) {
             Some(front) => std::mem::swap(front, &mut self.back),
             None => self.front = Arc::new(std::mem::take(&mut self.back)),
@@ -149,7 +149,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn records_leave_as_they_came_and_stay_whole_while_they_are_shared(
+        fn queue_is_fifo_and_shared_records_stay_intact(
             turns in vec((0..5, option::of(vec(any::<u8>(), 0..3)), option::of(vec(any::<u8>(), 0..3))), 0..60)
         ) {
             let (mut queue, mut model, mut shared) = (Queue::default(), VecDeque::new(), Vec::new());

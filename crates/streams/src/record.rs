@@ -105,7 +105,7 @@ pub(crate) struct Route<'a> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Address<'a> {
+pub(crate) struct OutputAddress<'a> {
     pub destination: Destination,
     /// The topic, if it is chosen per record.
     pub chosen: Option<&'a str>,
@@ -149,8 +149,8 @@ struct Envelope {
 
 impl Envelope {
     #[inline]
-    fn fits(&self, to: Address<'_>, headers: &Headers, source: &Arc<str>) -> bool {
-        let own = Address { destination: self.destination, chosen: self.chosen.as_deref(), placement: self.placement };
+    fn fits(&self, to: OutputAddress<'_>, headers: &Headers, source: &Arc<str>) -> bool {
+        let own = OutputAddress { destination: self.destination, chosen: self.chosen.as_deref(), placement: self.placement };
         own == to && self.headers.as_ref().map(Arc::as_ptr) == headers.as_ref().map(Arc::as_ptr) && Arc::ptr_eq(&self.source, source)
     }
 }
@@ -182,11 +182,11 @@ impl Outputs {
         origin: Origin<'_>,
     ) {
         let extent = Extent::append(&mut self.bytes, (key, value));
-        self.add(Address { destination, chosen: None, placement }, extent, timestamp, &headers, origin);
+        self.add(OutputAddress { destination, chosen: None, placement }, extent, timestamp, &headers, origin);
     }
 
     /// Adds a result of `record`, which inherits its timestamp and its headers.
-    pub(crate) fn push_result(&mut self, to: Address<'_>, pair: Pair<'_>, record: &RecordContext) {
+    pub(crate) fn push_result(&mut self, to: OutputAddress<'_>, pair: Pair<'_>, record: &RecordContext) {
         let extent = Extent::append(&mut self.bytes, pair);
         self.add(to, extent, record.timestamp, &record.headers, record.origin());
     }
@@ -195,7 +195,7 @@ impl Outputs {
     #[inline]
     pub(crate) fn push_in_place(
         &mut self,
-        to: Address<'_>,
+        to: OutputAddress<'_>,
         key: Option<&[u8]>,
         write: impl FnOnce(&mut Vec<u8>) -> bool,
         record: &RecordContext,
@@ -206,9 +206,9 @@ impl Outputs {
     }
 
     #[inline]
-    fn add(&mut self, to: Address<'_>, extent: Extent, timestamp: i64, headers: &Headers, origin: Origin<'_>) {
+    fn add(&mut self, to: OutputAddress<'_>, extent: Extent, timestamp: i64, headers: &Headers, origin: Origin<'_>) {
         if !self.envelopes.last().is_some_and(|last| last.fits(to, headers, origin.topic)) {
-            let Address { destination, chosen, placement } = to;
+            let OutputAddress { destination, chosen, placement } = to;
             let (chosen, headers, source) = (chosen.map(Box::from), headers.clone(), Arc::clone(origin.topic));
             self.envelopes.push(Envelope { destination, chosen, placement, headers, source });
         }

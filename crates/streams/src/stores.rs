@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use ottla_wire::protocol::batch::RecordHeader;
 
-use crate::buffer::Span;
+use crate::buffer::KeyRange;
 use crate::byte_store::Blob;
 use crate::context::{BURST, Cx};
 use crate::description::StoreKind;
@@ -18,14 +18,14 @@ type Page = Vec<(Blob, Blob)>;
 /// Iterates over a key range with growing read-ahead, and allows writes meanwhile.
 pub(crate) struct Cursor {
     store: usize,
-    rest: Option<Span>,
+    rest: Option<KeyRange>,
     reverse: bool,
     page: VecDeque<(Blob, Blob)>,
     page_size: usize,
 }
 
 impl Cursor {
-    pub(crate) fn new(store: usize, span: Span, reverse: bool) -> Cursor {
+    pub(crate) fn new(store: usize, span: KeyRange, reverse: bool) -> Cursor {
         Cursor { store, rest: Some(span), reverse, page: VecDeque::new(), page_size: 4 }
     }
 
@@ -49,7 +49,7 @@ impl Cursor {
 }
 
 /// Reads one bounded batch of entries. Also returns the remaining range, if there may be more.
-pub(crate) fn burst(cx: &mut Cx, store: usize, mut span: Span) -> Result<(Page, Option<Span>)> {
+pub(crate) fn burst(cx: &mut Cx, store: usize, mut span: KeyRange) -> Result<(Page, Option<KeyRange>)> {
     let page = cx.page(store, &span, false, BURST)?;
     let Some((last, _)) = page.get(BURST - 1) else { return Ok((page, None)) };
     span.pass(last);
@@ -65,7 +65,7 @@ pub(crate) fn expired(cx: &Cx, store: usize) -> i64 {
 }
 
 /// The live rows of one key, with a time from `first` to `last`.
-pub(crate) fn timed_rows(cx: &Cx, store: usize, key: &[u8], first: i64, last: i64) -> Span {
+pub(crate) fn timed_rows(cx: &Cx, store: usize, key: &[u8], first: i64, last: i64) -> KeyRange {
     between(&rows_of(key), first.max(expired(cx, store).saturating_add(1)), last)
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn expire(cx: &mut Cx, store: usize) -> Result<()> {
     expire_span(cx, store, between(&[INDEX], first, last))
 }
 
-fn expire_span(cx: &mut Cx, store: usize, span: Span) -> Result<()> {
+fn expire_span(cx: &mut Cx, store: usize, span: KeyRange) -> Result<()> {
     // Final results that are still to come need their rows.
     let (page, rest) = if cx.deferred.iter().any(|work| work.blocks_commit) { (Vec::new(), Some(span)) } else { burst(cx, store, span)? };
     for (index, _) in page {

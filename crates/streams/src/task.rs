@@ -234,7 +234,7 @@ impl Task {
         let StoreDescription { name, kind, changelog, retention_ms, time, .. } = &plan.description.stores[store];
         let (Changelog::Own(topic) | Changelog::Source(topic)) = changelog else { return false };
         let newest = self.cx.state.register(*time);
-        let cure = if !kind.expires() {
+        let suggested_fix = if !kind.expires() {
             "Set its cleanup.policy to compact"
         } else if newest >= 0 && (self.cx.stream_time.max(newest) - retention_ms).max(0) < now_ms - kept_ms {
             "Its windows are that old: raise windowstore.changelog.additional.retention.ms"
@@ -242,7 +242,7 @@ impl Task {
             return false;
         };
         self.cx.warn_once(&format!("{topic} retention"), |_| {
-            format!("a restore of {name} may lose rows, because {topic} deletes records {kept_ms} ms after their timestamps. {cure}")
+            format!("a restore of {name} may lose rows, because {topic} deletes records {kept_ms} ms after their timestamps. {suggested_fix}")
         });
         true
     }
@@ -374,8 +374,8 @@ impl Task {
         let idle = entries.waiting.iter().zip(&self.idle_given);
         let idle = idle.filter_map(|(waiting, given)| Some(self.busy_at.saturating_add(waiting.idle_ms?.max(given + IDLE_STEP_MS))));
         let has_records = self.has_records();
-        let patience = self.inputs.iter().filter_map(|input| Some(input.empty_since?.saturating_add(self.cx.settings.max_task_idle_ms)));
-        timers.chain(idle).chain(patience.filter(|end| has_records && *end > self.cx.now_ms)).min()
+        let max_wait = self.inputs.iter().filter_map(|input| Some(input.empty_since?.saturating_add(self.cx.settings.max_task_idle_ms)));
+        timers.chain(idle).chain(max_wait.filter(|end| has_records && *end > self.cx.now_ms)).min()
     }
 
     /// Finishes the work of the records taken so far, and empties the cache. Returns false if more
@@ -480,7 +480,7 @@ impl Task {
         if let [only] = &self.inputs[..] {
             return (!only.queue.is_empty()).then_some(0);
         }
-        let (patience, now_ms) = (self.cx.settings.max_task_idle_ms, self.cx.now_ms);
+        let (max_wait, now_ms) = (self.cx.settings.max_task_idle_ms, self.cx.now_ms);
         let (mut oldest, mut waits) = (None, false);
         for (at, input) in self.inputs.iter_mut().enumerate() {
             if let Some((record, (key, value))) = input.queue.first() {
@@ -494,13 +494,13 @@ impl Task {
                     std::panic::catch_unwind(read).ok().and_then(Result::ok).unwrap_or(-1)
                 });
                 oldest = Some(oldest.map_or((time, at), |oldest: (i64, usize)| oldest.min((time, at))));
-            } else if patience >= 0 && input.lag.is_none_or(|lag| lag > 0) {
+            } else if max_wait >= 0 && input.lag.is_none_or(|lag| lag > 0) {
                 (input.empty_since, waits) = (None, true);
             }
         }
         let (_, chosen) = oldest.filter(|_| !waits)?;
-        for input in self.inputs.iter_mut().filter(|input| patience > 0 && input.queue.is_empty()) {
-            waits |= now_ms < input.empty_since.get_or_insert(now_ms).saturating_add(patience);
+        for input in self.inputs.iter_mut().filter(|input| max_wait > 0 && input.queue.is_empty()) {
+            waits |= now_ms < input.empty_since.get_or_insert(now_ms).saturating_add(max_wait);
         }
         (!waits).then_some(chosen)
     }

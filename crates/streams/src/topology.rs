@@ -14,7 +14,7 @@ use crate::description::{
     Changelog, Description, Register, RegisterDescription, StoreDescription, StoreKind, Subtopology, TopicDescription,
 };
 use crate::error::StreamsError;
-use crate::plan::{Entries, Plan, Source, StoreHooks, Timer, Waiting};
+use crate::plan::{EntryPoints, Plan, Source, StoreHooks, Timer, BufferingHook};
 
 /// A switch that an operator further down may turn on while the topology is built.
 #[derive(Clone, Default)]
@@ -76,7 +76,7 @@ pub(crate) struct Builder {
     pub sinks: Vec<(usize, TopicDescription)>,
     pub stores: Vec<StoreSpec>,
     pub timers: Vec<(usize, Timer)>,
-    pub waiting: Vec<(usize, Waiting)>,
+    pub waiting: Vec<(usize, BufferingHook)>,
     pub endings: Vec<(usize, crate::plan::TimeHook)>,
     pub async_queues: usize,
     registers: Vec<RegisterDescription>,
@@ -268,7 +268,7 @@ impl Builder {
             group.dedup();
             groups.extend(Some(group).filter(|group| group.len() > 1));
         }
-        let mut entries: Vec<_> = leaders.iter().map(|_| Entries::default()).collect();
+        let mut entries: Vec<_> = leaders.iter().map(|_| EntryPoints::default()).collect();
         for Input { node, topic, global, source } in self.inputs {
             subtopologies[ids[node]].global = global;
             subtopologies[ids[node]].inputs.push(topic);

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn prefixed(right: Right) -> AclCreation {
+fn prefixed(right: Permission) -> AclCreation {
     AclCreation { resource_pattern_type: PatternType::Prefixed.code(), ..acl(right) }
 }
 

@@ -23,7 +23,7 @@ pub(super) struct Case {
     pub(super) key: Api,
     pub(super) versions: RangeInclusive<i16>,
     pub(super) is_on_brokers: bool,
-    pub(super) rights: Vec<Right>,
+    pub(super) rights: Vec<Permission>,
     /// The expected denial, if it differs from the resource type's usual error.
     pub(super) denial: Option<ErrorCode>,
     pub(super) call: Call,
@@ -43,7 +43,7 @@ impl Case {
     }
 }
 
-fn case<R: Request + 'static>(rights: &[Right], request: R) -> Case {
+fn case<R: Request + 'static>(rights: &[Permission], request: R) -> Case {
     let api = ottla::broker::dispatch::SERVED.iter().find(|api| api.api == R::API).expect("served");
     let call = Box::new(move |connection: &mut Connection, version| connection.errors(&request, version));
     Case { key: R::API, versions: api.min..=api.max, is_on_brokers: api.is_on_brokers(), rights: rights.to_vec(), denial: None, call }

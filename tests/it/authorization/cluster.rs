@@ -13,7 +13,7 @@ fn controller(address: SocketAddr, properties: &str) -> Node {
 
 /// The broker is a super user and has no authorizer, so only the controller can refuse.
 #[test]
-fn the_controller_judges_a_forwarded_request_as_its_client() {
+fn a_forwarded_request_is_authorized_as_its_original_principal() {
     let controller = controller(free_address(), "");
     let broker = Node::planned(controller.controller, "admin", BROKER).run();
     let mut alice = broker.connect("alice");

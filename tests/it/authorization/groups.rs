@@ -4,7 +4,7 @@ use test_support::wait::wait_until;
 
 use super::*;
 
-fn read_group() -> Right {
+fn read_group() -> Permission {
     (Read, Resource::group("g"))
 }
 
@@ -55,7 +55,7 @@ fn assert_hidden_with_its_topics(node: &Node, describe: &impl Request, version: 
 }
 
 #[test]
-fn a_revoked_right_ends_in_a_share_session() {
+fn revoking_an_acl_affects_an_open_share_session() {
     let (node, mut alice) = alice_with(&[read_group(), (Read, topic("t"))]);
     let id = node.topic_id("t");
     let mut beat = request!(ShareGroupHeartbeatRequest { group_id: "g", member_id: "m", subscribed_topic_names: "t" });
@@ -97,7 +97,7 @@ fn a_topology_cannot_give_its_topic_the_id_of_a_deleted_one() {
 }
 
 #[test]
-fn internal_topics_of_streams_need_the_members_right() {
+fn streams_internal_topics_need_the_members_permission() {
     let rights = [read_group(), (Describe, topic("*")), (Create, topic("store"))];
     let (node, mut alice) = alice_with(&rights[..2]);
     let topology = request!(streams_group_heartbeat_request::Topology {

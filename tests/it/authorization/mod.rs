@@ -37,7 +37,7 @@ const CLUSTER_DENIED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
 /// The code of ANY in all parts of a filter.
 const ANY: i8 = 1;
 
-type Right = (AclOperation, Resource<'static>);
+type Permission = (AclOperation, Resource<'static>);
 
 struct Node {
     /// Declared before `dir`, so that it is dropped first.
@@ -118,7 +118,7 @@ impl Node {
     }
 
     /// Gives `alice` these rights and no others.
-    fn allow(&self, rights: &[Right]) {
+    fn allow(&self, rights: &[Permission]) {
         let hers = DeleteAclsFilter { principal_filter: Some("User:alice".to_owned()), ..any_acl() };
         assert_eq!(self.connect("admin").errors(&request!(DeleteAclsRequest { filters = vec![hers] }), 3), []);
         assert_eq!(create_acls(&mut self.connect("admin"), rights.iter().copied().map(acl)), []);
@@ -130,7 +130,7 @@ impl Node {
 }
 
 /// A node on which `alice` has these rights, and her connection.
-fn alice_with(rights: &[Right]) -> (Node, Connection) {
+fn alice_with(rights: &[Permission]) -> (Node, Connection) {
     let node = Node::start(AUTHORIZER);
     node.allow(rights);
     let alice = node.connect("alice");
@@ -145,7 +145,7 @@ fn log_in(address: SocketAddr, user: &str) -> Connection {
 }
 
 /// Returns the ACL that grants `alice` a permission.
-fn acl((operation, resource): Right) -> AclCreation {
+fn acl((operation, resource): Permission) -> AclCreation {
     request!(AclCreation {
         resource_type = resource.resource_type.code(), resource_name: resource.name, resource_pattern_type = PatternType::Literal.code(),
         principal: "User:alice", host: "*", operation = operation.code(), permission_type = AclPermissionType::Allow.code()

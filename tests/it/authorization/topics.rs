@@ -25,7 +25,7 @@ fn records_go_only_to_and_from_allowed_topics() {
 }
 
 #[test]
-fn a_revoked_right_ends_on_an_open_connection_and_in_its_session() {
+fn revoking_an_acl_affects_open_connections_and_fetch_sessions() {
     let (node, mut alice) = alice_with(&[(All, topic("t"))]);
     let session_id = alice.call(&FetchRequest { session_epoch: 0, ..fetch_request("t", 0, 1) }, 12).session_id;
     let next = |epoch| request!(FetchRequest { session_id = session_id, session_epoch = epoch });
@@ -67,7 +67,7 @@ fn the_operations_on_the_cluster_need_describe() {
 }
 
 #[test]
-fn each_new_topic_is_judged_by_itself() {
+fn each_new_topic_is_authorized_separately() {
     let (node, mut alice) = alice_with(&[(All, topic("a")), (Create, topic("b"))]);
     let topics = ["c", "twice", "a", "twice", "b"].iter().flat_map(|name| new_topic(name).topics).collect();
     let results = alice.call(&request!(CreateTopicsRequest { topics = topics }), 7).topics;

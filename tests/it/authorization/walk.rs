@@ -16,7 +16,7 @@ fn errors(node: &Node, case: &Case, version: i16) -> Vec<ErrorCode> {
     errors
 }
 
-fn assert_denied(node: &Node, case: &Case, missing: Right) {
+fn assert_denied(node: &Node, case: &Case, missing: Permission) {
     let denial = case.denial.unwrap_or(match missing.1.resource_type {
         ResourceType::Topic => TOPIC_DENIED,
         ResourceType::Group => GROUP_DENIED,
@@ -78,7 +78,7 @@ fn without_rights_everything_is_refused_and_nothing_changes() {
 }
 
 #[test]
-fn each_right_is_needed_and_together_they_are_enough() {
+fn the_listed_acls_are_necessary_and_sufficient() {
     let node = Node::start(AUTHORIZER);
     assert_served_as_without_authorizer(&node, |case| {
         for &missing in &case.rights {
@@ -96,7 +96,7 @@ fn each_right_is_needed_and_together_they_are_enough() {
 }
 
 #[test]
-fn all_on_everything_is_like_no_authorizer() {
+fn allow_all_acls_behave_like_no_authorizer() {
     let everything = [Resource::CLUSTER, topic("*"), Resource::group("*"), Resource::transactional_id("*")];
     let (node, _) = alice_with(&everything.map(|resource| (All, resource)));
     assert_served_as_without_authorizer(&node, |_| ());

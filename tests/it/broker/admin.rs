@@ -90,7 +90,7 @@ fn ok() -> (ErrorCode, String) {
 }
 
 #[test]
-fn topics_come_and_go_at_every_version() {
+fn topics_are_created_and_deleted_at_every_version() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     for version in 2..=7 {
@@ -113,7 +113,7 @@ fn topics_come_and_go_at_every_version() {
 }
 
 #[test]
-fn topics_that_cannot_be_are_refused_in_kafkas_words() {
+fn invalid_topics_are_rejected_with_kafkas_messages() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("a.b", 1);
@@ -353,7 +353,7 @@ fn the_cluster_and_its_resources_are_described() {
 }
 
 #[test]
-fn a_topic_that_is_asked_for_is_there_at_once_with_the_brokers_defaults() {
+fn an_auto_created_topic_exists_at_once_with_broker_defaults() {
     let broker = Broker::start_with(&["--ephemeral", "--override", "num.partitions=3"]);
     let mut connection = broker.connect();
     let mut ask = |name: &str| {

@@ -59,7 +59,7 @@ fn api_versions_is_the_table_of_served_apis() {
 }
 
 #[test]
-fn a_client_that_expects_another_node_is_sent_back() {
+fn a_client_that_expects_another_node_must_rebootstrap() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     let own = connection.call(&MetadataRequest::default(), 12).cluster_id;
@@ -188,7 +188,7 @@ fn produce_says_per_partition_what_is_wrong() {
 }
 
 #[test]
-fn no_more_replicas_must_be_in_sync_than_there_are() {
+fn min_isr_is_capped_at_the_replica_count() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic_with("strict", 1, &[("min.insync.replicas", "2")]);
@@ -365,7 +365,7 @@ fn fetch_says_per_partition_what_is_wrong() {
 }
 
 #[test]
-fn a_fetch_session_tells_only_news() {
+fn a_fetch_session_returns_only_changed_partitions() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 2);
@@ -478,7 +478,7 @@ fn deleted_records_are_out_of_range() {
 }
 
 #[test]
-fn internal_topics_are_not_emptied_from_outside() {
+fn clients_cannot_delete_records_of_internal_topics() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.client_id = "__admin_client";

@@ -25,7 +25,7 @@ pub(crate) fn node() -> (tempfile::TempDir, Broker, SocketAddr) {
 }
 
 #[test]
-fn the_controller_tells_where_it_is_and_takes_what_administrators_send() {
+fn the_controller_advertises_itself_and_serves_admin_requests() {
     let (_dir, broker, address) = node();
     let mut controller = Connection::to(address);
     let described = controller.call(&DescribeClusterRequest { endpoint_type: 2, ..Default::default() }, 1);

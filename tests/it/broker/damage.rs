@@ -71,7 +71,7 @@ fn batches(log: &Path) -> Vec<(Range<u64>, i64)> {
 }
 
 /// Asserts that the log has the first `count` records and accepts new ones.
-fn holds(dir: &Path, count: i64, what: &str) {
+fn assert_log_has(dir: &Path, count: i64, what: &str) {
     let broker = Broker::start_in(dir);
     let mut connection = broker.connect();
     let found = connection.everything("t");
@@ -126,13 +126,13 @@ fn of_a_torn_or_zeroed_log_everything_before_the_damage_is_served() {
         }
         fs::write(&log, content).expect("written");
         // The CRC does not cover a batch's offset and epoch, but offsets must be consecutive.
-        holds(&damaged, whole, &format!("seed {seed}: {} at {position}", log.display()));
+        assert_log_has(&damaged, whole, &format!("seed {seed}: {} at {position}", log.display()));
         fs::remove_dir_all(damaged).expect("removed");
     }
 }
 
 #[test]
-fn everything_but_the_log_itself_is_made_anew() {
+fn all_files_except_the_log_are_rebuilt() {
     let (_keep, dir) = killed_broker();
     for clean in [false, true] {
         let whole = dir.with_file_name(format!("whole-{clean}"));
@@ -162,7 +162,7 @@ fn everything_but_the_log_itself_is_made_anew() {
                     None => drop(fs::remove_file(damaged.join(&name))),
                     Some(content) => fs::write(damaged.join(&name), content).expect("written"),
                 }
-                holds(&damaged, RECORDS, &format!("{} {how}, clean: {clean}", name.display()));
+                assert_log_has(&damaged, RECORDS, &format!("{} {how}, clean: {clean}", name.display()));
                 fs::remove_dir_all(damaged).expect("removed");
             }
         }
@@ -170,7 +170,7 @@ fn everything_but_the_log_itself_is_made_anew() {
 }
 
 #[test]
-fn what_was_aborted_stays_so_without_the_index_of_it() {
+fn aborted_records_stay_aborted_without_the_transaction_index() {
     let (_keep, dir) = data_dir();
     let broker = Broker::start_in(&dir);
     let mut connection = broker.connect();
@@ -209,7 +209,7 @@ fn what_was_aborted_stays_so_without_the_index_of_it() {
 }
 
 #[test]
-fn a_damaged_metadata_log_is_cut_only_on_request_and_the_logs_that_it_no_longer_knows_are_kept() {
+fn a_corrupt_metadata_log_is_truncated_only_on_request_and_strays_are_kept() {
     let (_keep, dir) = killed_broker();
     let metadata = dir.join("__cluster_metadata-0/00000000000000000000.log");
     let batches = batches(&metadata);
@@ -252,7 +252,7 @@ fn a_damaged_metadata_log_is_cut_only_on_request_and_the_logs_that_it_no_longer_
 }
 
 #[test]
-fn what_cannot_be_made_anew_is_named_and_left_as_it_is() {
+fn unrecoverable_files_are_reported_and_left_untouched() {
     let (_keep, dir) = killed_broker();
     let snapshot = "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
     for (name, contents) in [

@@ -32,7 +32,7 @@ fn alter(connection: &mut Connection, changes: &[(&str, i8, Option<&str>)]) -> (
 }
 
 /// Returns the broker ports that are advertised on this connection.
-fn told(connection: &mut Connection) -> Vec<i32> {
+fn advertised_ports(connection: &mut Connection) -> Vec<i32> {
     connection.call(&MetadataRequest::default(), 12).brokers.iter().map(|broker| broker.port).collect()
 }
 
@@ -47,20 +47,20 @@ fn a_new_listener_serves_clients_at_once_and_after_a_restart() {
         [("listener.security.protocol.map", SET, Some("PLAINTEXT:PLAINTEXT,EXT:PLAINTEXT")), ("listeners", SET, Some(&*listeners))];
     assert_eq!(alter(&mut connection, &changes).0, ErrorCode::None);
     let is_open = || TcpStream::connect(external).is_ok();
-    let serves_clients = || is_open() && told(&mut Connection::to(external)) == [i32::from(external.port())];
+    let serves_clients = || is_open() && advertised_ports(&mut Connection::to(external)) == [i32::from(external.port())];
     wait_until("the new listener serves clients", serves_clients);
-    assert_eq!(told(&mut connection), [i32::from(broker.address.port())]);
+    assert_eq!(advertised_ports(&mut connection), [i32::from(broker.address.port())]);
     assert_eq!(broker.terminate(), Some(0));
 
     let broker = Broker::start_in(&dir);
     wait_until("the new listener serves clients after a restart", serves_clients);
     assert_eq!(alter(&mut broker.connect(), &[("listeners", DELETE, None)]).0, ErrorCode::None);
     wait_until("the listener is closed", || !is_open());
-    assert_eq!(told(&mut broker.connect()), [i32::from(broker.address.port())]);
+    assert_eq!(advertised_ports(&mut broker.connect()), [i32::from(broker.address.port())]);
 }
 
 #[test]
-fn what_would_have_no_effect_is_refused() {
+fn ineffective_listener_changes_are_rejected() {
     let broker = Broker::start();
     for (listeners, reason) in [
         ("PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:1", "ssl.keystore.location"),

@@ -10,7 +10,7 @@ use test_support::records::{batch, values};
 use super::*;
 
 /// Asserts that these bytes close their connection, and that another connection still works.
-fn costs_only_its_sender(broker: &Broker, bytes: &[u8]) {
+fn assert_only_sender_closed(broker: &Broker, bytes: &[u8]) {
     let mut other = broker.connect();
     assert_eq!(other.call(&ApiVersionsRequest::default(), 0).error_code, 0);
     let mut hostile = broker.connect();
@@ -24,7 +24,7 @@ fn frame_of(body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn strangers_are_shown_the_door() {
+fn malformed_frames_close_the_connection() {
     let broker = Broker::start();
     for bytes in [
         &b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"[..],
@@ -47,12 +47,12 @@ fn strangers_are_shown_the_door() {
         // Metadata version 1 with two thousand million topics.
         &frame_of(&[0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff]),
     ] {
-        costs_only_its_sender(&broker, bytes);
+        assert_only_sender_closed(&broker, bytes);
     }
 }
 
 #[test]
-fn a_torn_frame_is_dropped_and_a_huge_promise_costs_no_memory() {
+fn a_truncated_frame_is_dropped_and_a_huge_length_allocates_nothing() {
     let broker = Broker::start();
     #[cfg(target_os = "linux")]
     let before = broker.peak_memory_mb();
@@ -196,7 +196,7 @@ fn an_error_with_acks_0_closes_the_connection() {
 }
 
 #[test]
-fn one_address_gets_only_so_many_connections() {
+fn connections_per_ip_are_limited() {
     let broker = Broker::start_with(&["--ephemeral", "--override", "max.connections.per.ip=1"]);
     let mut first = broker.connect();
     assert_eq!(first.call(&ApiVersionsRequest::default(), 0).error_code, 0);
@@ -205,7 +205,7 @@ fn one_address_gets_only_so_many_connections() {
 }
 
 #[test]
-fn a_connection_too_many_waits_for_its_turn() {
+fn a_connection_over_the_limit_waits_for_a_slot() {
     let broker = Broker::start_with(&["--ephemeral", "--override", "max.connections=1"]);
     let mut first = broker.connect();
     assert_eq!(first.call(&ApiVersionsRequest::default(), 0).error_code, 0);

@@ -199,7 +199,7 @@ fn a_stop_leaves_a_hung_disk_behind_and_closes_the_others() {
 }
 
 #[test]
-fn a_pause_of_the_process_is_not_held_against_the_disk() {
+fn a_process_pause_does_not_count_as_a_disk_hang() {
     let node = Node::start(&["a"], 5000, &[]);
     node.broker.connect().create_topic("t", 1);
     let (mut held_up, pipe) = node.hang("t", 0);
@@ -213,7 +213,7 @@ fn a_pause_of_the_process_is_not_held_against_the_disk() {
 }
 
 #[test]
-fn a_node_ends_when_its_last_disk_is_given_up() {
+fn a_node_exits_when_its_last_disk_fails() {
     let node = Node::start(&["a"], 3000, &[]);
     node.broker.connect().create_topic("t", 1);
     let _held_up = node.hang("t", 0);

@@ -65,7 +65,7 @@ fn a_replica_moves_while_clients_produce_and_stays_there_after_a_restart() {
 }
 
 #[test]
-fn a_replica_is_created_where_it_was_wanted_before_it_came() {
+fn a_new_replica_uses_the_log_dir_requested_in_advance() {
     let root = tempfile::tempdir().expect("a temporary directory");
     let dirs: Vec<String> = ["a", "b"].iter().map(|name| root.path().join(name).display().to_string()).collect();
     let broker = Broker::start_with(&["--override", &format!("log.dirs={}", dirs.join(","))]);
@@ -127,7 +127,7 @@ fn a_node_starts_beside_a_disk_that_returns_only_errors() {
 }
 
 #[test]
-fn a_few_large_records_obey_the_limit_for_moves() {
+fn the_move_throttle_applies_to_large_records() {
     let root = tempfile::tempdir().expect("a temporary directory");
     let dirs: Vec<String> = ["a", "b"].iter().map(|name| root.path().join(name).display().to_string()).collect();
     let broker = Broker::start_with(&["--override", &format!("log.dirs={}", dirs.join(","))]);

@@ -88,14 +88,14 @@ fn assert_all_end_at(connection: &mut Connection, end: i64) {
     assert_eq!(ends, vec![end; (TOPICS * PARTITIONS) as usize]);
 }
 
-fn assert_all_are_led(connection: &mut Connection) {
+fn assert_all_have_leaders(connection: &mut Connection) {
     let topics = connection.call(&MetadataRequest { topics: None, ..Default::default() }, 9).topics;
     let led = topics.iter().flat_map(|topic| &topic.partitions).filter(|partition| partition.leader_id >= 0).count();
     assert_eq!(led as i32, TOPICS * PARTITIONS);
 }
 
 #[test]
-fn a_thousand_partitions_survive_a_kill_and_an_end_with_few_descriptors() {
+fn a_thousand_partitions_survive_restarts_with_few_descriptors() {
     let (_keep, dir) = data_dir();
     let broker = start_with_few_descriptors(&dir);
     let mut connection = broker.connect();
@@ -105,7 +105,7 @@ fn a_thousand_partitions_survive_a_kill_and_an_end_with_few_descriptors() {
 
     let broker = start_with_few_descriptors(&dir);
     let mut connection = broker.connect();
-    assert_all_are_led(&mut connection);
+    assert_all_have_leaders(&mut connection);
     assert_all_end_at(&mut connection, 1);
     read_all(&mut connection, 1);
     write_all(&mut connection, 1);

@@ -72,7 +72,7 @@ pub(crate) fn value(address: &str, series: &str) -> f64 {
 }
 
 #[test]
-fn the_numbers_follow_what_clients_do() {
+fn metrics_reflect_client_activity() {
     let (broker, address) = start();
     let mut client = broker.connect();
     client.create_topic("metered", 2);
@@ -219,7 +219,7 @@ fn health_and_readiness_are_one_line() {
 }
 
 #[test]
-fn an_address_that_is_none_is_refused() {
+fn an_invalid_metrics_address_is_rejected() {
     let output = command(&["--ephemeral", "--override", "metrics.listener=9404"]).args(["--listen", "127.0.0.1:0"]).output().expect("runs");
     assert!(!output.status.success());
     assert_eq!(String::from_utf8_lossy(&output.stderr), "ottla serve: metrics.listener=9404: expected HOST:PORT\n");
@@ -240,7 +240,7 @@ fn a_login_guards_the_metrics_and_not_the_probes() {
 }
 
 #[test]
-fn a_guard_that_would_not_work_is_refused() {
+fn ineffective_metrics_security_settings_are_rejected() {
     for (setting, cause) in [
         ("metrics.username=a", "must both have a value"),
         ("metrics.password=", "must both have a value"),

@@ -116,7 +116,7 @@ fn a_wiped_directory_is_formatted_again() {
 }
 
 #[test]
-fn notes_follow_the_data_and_do_not_pile_up() {
+fn data_location_markers_follow_moves_and_do_not_accumulate() {
     let machine = Machine::new();
     let notes = || fs::read_dir(machine.path("home/.local/state/ottla/disks")).map_or(0, Iterator::count);
     assert_eq!(machine.start(&["--ephemeral"]).terminate(), Some(0));
@@ -130,7 +130,7 @@ fn notes_follow_the_data_and_do_not_pile_up() {
 }
 
 #[test]
-fn a_home_that_takes_no_note_does_not_stop_the_node() {
+fn a_node_starts_without_a_usable_home_for_its_marker() {
     let machine = Machine::new();
     fs::write(machine.path("home/.local"), "").expect("written");
     machine.start(BY_OPTION).kill();
@@ -144,7 +144,7 @@ fn a_home_that_takes_no_note_does_not_stop_the_node() {
 }
 
 #[test]
-fn no_authority_is_made_for_a_missing_disk_and_a_new_one_for_old_data_is_announced() {
+fn no_ca_is_created_for_a_missing_disk_and_a_new_ca_is_announced() {
     let (machine, options) = (Machine::new(), [BY_OPTION, &["--secure"]].concat());
     let (is_ready, said) = machine.try_start(&options);
     assert!(is_ready && !said.contains("new authority"), "{said}");
@@ -158,7 +158,7 @@ fn no_authority_is_made_for_a_missing_disk_and_a_new_one_for_old_data_is_announc
 }
 
 #[test]
-fn a_cluster_on_one_machine_is_not_founded_beside_its_data() {
+fn a_local_cluster_is_not_bootstrapped_while_its_disk_is_missing() {
     let (machine, options) = (Machine::new(), [BY_OPTION, &["--nodes", "3"]].concat());
     assert!(machine.try_start(&options).0);
     machine.rename("disk", "unmounted");

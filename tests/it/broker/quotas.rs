@@ -151,7 +151,7 @@ fn a_consumer_over_its_quota_gets_nothing_until_its_time_has_passed() {
 }
 
 #[test]
-fn who_has_changed_too_much_is_refused_from_the_strict_versions_on() {
+fn the_controller_mutation_quota_rejects_in_strict_versions() {
     let broker = Broker::start();
     let mut admin = broker.connect();
     set(&mut admin, &[("user", Some("ANONYMOUS"))], "controller_mutation_rate", 1.0);
@@ -199,7 +199,7 @@ fn topics_that_come_with_a_metadata_request_count_as_created() {
 }
 
 #[test]
-fn a_lower_limit_closes_the_connections_that_rested_longest() {
+fn a_lower_limit_closes_the_longest_idle_connections() {
     let broker = Broker::start();
     let mut admin = broker.connect();
     let mut clients: Vec<Connection> = (0..5).map(|_| broker.connect()).collect();
@@ -223,7 +223,7 @@ fn a_lower_limit_closes_the_connections_that_rested_longest() {
 }
 
 #[test]
-fn a_request_waits_for_memory_until_another_has_left_it() {
+fn a_request_waits_until_another_releases_memory() {
     let limits = ["--override", "socket.request.max.bytes=1048576", "--override", "queued.max.request.bytes=1048576"];
     let broker = Broker::start_with(&[&["--ephemeral"][..], &limits].concat());
     let mut connection = broker.connect();
@@ -259,7 +259,7 @@ fn an_address_over_its_rate_of_connections_is_closed() {
 }
 
 #[test]
-fn no_quota_holds_back_another_node() {
+fn quotas_do_not_throttle_other_nodes() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     set(&mut broker.connect(), &[("user", None)], "request_percentage", 0.000_001);

@@ -110,7 +110,7 @@ pub(super) fn voter(id: i32, directory_id: Uuid) -> Voter {
 }
 
 #[test]
-fn what_nothing_is_wrong_with_starts_again() {
+fn a_healthy_node_restarts() {
     let node = Node::new(&["a", "b"]);
     node.append(ZkMigrationStateRecord { zk_migration_state: 0, ..Default::default() });
     node.append(feature("kraft.version", 9));
@@ -120,7 +120,7 @@ fn what_nothing_is_wrong_with_starts_again() {
 }
 
 #[test]
-fn properties_that_ask_for_more_than_there_is_are_refused() {
+fn properties_for_unsupported_features_are_rejected() {
     let node = Node::new(&["a"]);
     for (line, said) in [
         (
@@ -145,7 +145,7 @@ fn properties_that_ask_for_more_than_there_is_are_refused() {
 }
 
 #[test]
-fn levels_of_a_later_release_are_refused() {
+fn feature_levels_of_a_later_release_are_rejected() {
     for (name, level, said) in [
         ("metadata.version", 34, "metadata.version level 34 is not supported: this build reads levels 7 to 33"),
         ("group.version", 2, "group.version level 2 is not supported: this build reads levels 0 to 1"),

@@ -29,7 +29,7 @@ fn acknowledged_records_survive_a_kill() {
 }
 
 #[test]
-fn a_clean_end_and_a_new_start_keep_everything() {
+fn a_clean_restart_keeps_everything() {
     let (_keep, dir) = data_dir();
     let broker = Broker::start_in(&dir);
     let cluster = broker.ready.split("(cluster ").nth(1).and_then(|rest| rest.split(',').next()).map(str::to_owned);
@@ -44,7 +44,7 @@ fn a_clean_end_and_a_new_start_keep_everything() {
 }
 
 #[test]
-fn a_waiting_fetch_does_not_hold_up_the_end() {
+fn a_waiting_fetch_does_not_delay_shutdown() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);

@@ -174,7 +174,7 @@ fn the_strategy_names_the_subject() {
 }
 
 #[test]
-fn an_alias_counts_and_another_context_does_not() {
+fn a_subject_alias_is_accepted_and_another_context_is_not() {
     let mut cluster = Cluster::start(&[]);
     for topic in ["aliased", "staged"] {
         cluster.client.create_topic_with(topic, 1, &[VALUES]);
@@ -187,7 +187,7 @@ fn an_alias_counts_and_another_context_does_not() {
 }
 
 #[test]
-fn the_full_mode_holds_the_bytes_against_the_schema() {
+fn full_mode_validates_the_payload() {
     let mut cluster = Cluster::start(&[]);
     let object = r#"{"type":"object","properties":{"cents":{"type":"integer"}}}"#;
     let cases = [

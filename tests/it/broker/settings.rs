@@ -76,7 +76,7 @@ async fn a_malformed_dynamic_limit_is_refused() {
 }
 
 #[test]
-fn a_guard_that_reaches_no_listener_is_refused() {
+fn a_security_setting_that_applies_to_no_listener_is_rejected() {
     for name in [
         "listener.name.EXTERNAL.ssl.client.auth",
         "listener.name.extrenal.ssl.client.auth",
@@ -100,7 +100,7 @@ fn a_guard_that_reaches_no_listener_is_refused() {
 }
 
 #[test]
-fn the_log_names_what_has_no_effect_and_nothing_else() {
+fn only_ignored_settings_cause_warnings() {
     let dir = tempfile::tempdir().expect("a directory");
     let map = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,ELSEWHERE:SSL\n";
     for setting in [
@@ -126,7 +126,7 @@ fn the_log_names_what_has_no_effect_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_reference_that_stays_is_refused() {
+async fn an_unresolved_config_reference_is_rejected() {
     for (providers, name, value) in [
         (PROVIDER, "listener.name.plaintext.plain.sasl.jaas.config", "M required user_app=\"${env:OTTLA_NOT_SET}\";"),
         (PROVIDER, "broker.rack", "${file:/none:rack}"),
@@ -148,7 +148,7 @@ async fn a_reference_that_stays_is_refused() {
 }
 
 #[test]
-fn a_directory_that_was_written_for_a_shell_is_refused_unless_it_exists() {
+fn a_path_with_shell_syntax_is_rejected_unless_it_exists() {
     for name in ["~/data", "$HOME/data", "${HOME}/data", "${env:DIR}", "kafka-$USER", "data # mine", "\"data\""] {
         for config in ["log.dirs", "metadata.log.dir"] {
             assert_refused(&format!("{config}={name}"), &format!("{config} names '{name}'"));

@@ -19,7 +19,7 @@ fn fails(options: &[&str]) -> String {
 }
 
 #[test]
-fn a_port_in_use_is_named() {
+fn a_port_in_use_is_reported() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("its address").to_string();
     let error = fails(&["--ephemeral", "--listen", &address]);
@@ -46,7 +46,7 @@ fn two_listeners_of_one_node_cannot_share_a_port() {
 }
 
 #[test]
-fn an_address_of_another_machine_is_named() {
+fn a_non_local_address_is_reported() {
     let error = fails(&["--ephemeral", "--listen", "192.0.2.1:0"]);
     assert_eq!(error, "ottla serve: cannot listen on 192.0.2.1:0: this machine has no address 192.0.2.1\n");
 }
@@ -62,13 +62,13 @@ fn a_properties_file_of_an_old_editor_is_read() {
 }
 
 #[test]
-fn quotes_around_a_number_are_named() {
+fn quotes_around_a_number_are_reported() {
     let error = fails(&["--ephemeral", "--override", "node.id=\"7\""]);
     assert!(error.ends_with("Not a number of type INT; write node.id without the quotes\n"), "{error}");
 }
 
 #[test]
-fn a_directory_in_use_is_named() {
+fn a_directory_in_use_is_reported() {
     let (_keep, dir) = data_dir();
     let _broker = Broker::start_in(&dir);
     let error = fails(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"]);
@@ -76,7 +76,7 @@ fn a_directory_in_use_is_named() {
 }
 
 #[test]
-fn a_directory_of_another_node_is_named() {
+fn a_directory_of_another_node_is_reported() {
     let (_keep, dir) = data_dir();
     assert_eq!(Broker::start_in(&dir).terminate(), Some(0));
     let error = fails(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0", "--override", "node.id=7"]);
@@ -97,7 +97,7 @@ fn a_malformed_properties_file_is_named_with_its_line() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_made_is_named() {
+fn a_directory_that_cannot_be_created_is_reported() {
     let (_keep, dir) = data_dir();
     std::fs::write(&dir, "a file, not a directory").expect("written");
     let error = fails(&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"]);
@@ -127,7 +127,7 @@ fn a_log_that_cannot_be_written_does_not_stop_the_broker() {
 }
 
 #[test]
-fn an_ipv6_address_is_told_in_brackets() {
+fn an_ipv6_address_is_printed_in_brackets() {
     if std::net::TcpListener::bind("[::1]:0").is_err() {
         return;
     }

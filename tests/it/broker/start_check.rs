@@ -39,7 +39,7 @@ fn assert_agree(node: &Node, lines: &str, starts: bool, words: &str) {
 }
 
 #[test]
-fn a_protection_that_misses_its_topics_is_named() {
+fn a_protection_setting_that_misses_its_topics_is_reported() {
     let node = Node::new(&["a"]);
     for (pattern, words) in [
         (r"orders\\d*|(audit|billing)-", "'(audit|billing)-' in topic.policy.protected.pattern protects no topic"),
@@ -51,7 +51,7 @@ fn a_protection_that_misses_its_topics_is_named() {
 }
 
 #[test]
-fn the_verdict_on_properties_is_that_of_a_start() {
+fn check_and_startup_agree_on_properties() {
     let node = Node::new(&["a"]);
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let store = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/tls/keytool.p12");
@@ -79,7 +79,7 @@ fn the_verdict_on_properties_is_that_of_a_start() {
 }
 
 #[test]
-fn the_verdict_on_stored_configs_is_that_of_a_start() {
+fn check_and_startup_agree_on_stored_configs() {
     for (resource_type, resource, name, value, words) in [
         (2, "orders", "preallocate", "true", "preallocate=true has no effect"),
         (2, "orders", "retention.ms", "-2", "to protect records, '-1' applies"),

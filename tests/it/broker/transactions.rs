@@ -19,7 +19,7 @@ use super::*;
 const READ_COMMITTED: i8 = 1;
 
 /// Returns whether the previous transaction is still completing or the coordinator is loading.
-fn is_not_now(error: ErrorCode) -> bool {
+fn should_retry(error: ErrorCode) -> bool {
     matches!(error, ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator)
 }
 
@@ -46,7 +46,7 @@ impl<'a> Producer<'a> {
         connection.await_coordinator(1, id);
         let mut producer = Producer { connection, id, producer_id: -1, epoch: -1, sequence: 0, bumps_epoch };
         while let Err(error) = producer.init(60_000) {
-            assert!(is_not_now(error), "{error:?}");
+            assert!(should_retry(error), "{error:?}");
             std::thread::yield_now();
         }
         producer
@@ -132,7 +132,7 @@ impl<'a> Producer<'a> {
         let version = if self.bumps_epoch { 5 } else { 4 };
         loop {
             let error = ErrorCode::from_code(self.connection.call(&request, version).topics[0].partitions[0].error_code);
-            if !is_not_now(error) {
+            if !should_retry(error) {
                 return error;
             }
         }
@@ -189,7 +189,7 @@ fn committed_offset(connection: &mut Connection, group: &str, topic: &str, requi
     let groups = vec![OffsetFetchRequestGroup { group_id: group.to_owned(), topics: Some(topics), ..Default::default() }];
     let request = OffsetFetchRequest { groups, require_stable, ..Default::default() };
     let mut response = connection.call(&request, 8);
-    while is_not_now(ErrorCode::from_code(response.groups[0].error_code)) {
+    while should_retry(ErrorCode::from_code(response.groups[0].error_code)) {
         response = connection.call(&request, 8);
     }
     let partition = &response.groups[0].topics[0].partitions[0];
@@ -334,7 +334,7 @@ fn offsets_are_committed_by_topic_id() {
 }
 
 #[test]
-fn what_was_decided_before_a_kill_happens_after_it() {
+fn prepared_transactions_complete_after_a_crash() {
     let (_keep, dir) = data_dir();
     let broker = Broker::start_in(&dir);
     let mut connection = broker.connect();
@@ -359,7 +359,7 @@ fn what_was_decided_before_a_kill_happens_after_it() {
     assert_eq!(read(&mut connection, "open", 0).0, ["unfinished"]);
     let request = ListTransactionsRequest { state_filters: vec!["Ongoing".to_owned(), "Nonsense".to_owned()], ..Default::default() };
     let mut listed = other.call(&request, 1);
-    while is_not_now(ErrorCode::from_code(listed.error_code)) {
+    while should_retry(ErrorCode::from_code(listed.error_code)) {
         listed = other.call(&request, 1);
     }
     assert_eq!(listed.transaction_states.iter().map(|it| it.transactional_id.as_str()).collect::<Vec<_>>(), ["open"]);

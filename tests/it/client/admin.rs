@@ -103,7 +103,7 @@ async fn finding_the_controller_is_part_of_a_call() {
 }
 
 #[tokio::test]
-async fn a_calls_limit_holds_for_the_request_under_way_and_the_broker_is_told() {
+async fn the_call_timeout_covers_in_flight_requests_and_is_sent_to_the_broker() {
     let bound = Bound::new().await;
     let port = bound.port();
     let broker = bound
@@ -121,7 +121,7 @@ async fn a_calls_limit_holds_for_the_request_under_way_and_the_broker_is_told() 
 }
 
 #[tokio::test]
-async fn a_calls_limit_holds_for_the_first_contact_too() {
+async fn the_call_timeout_covers_bootstrapping() {
     let broker = Bound::new().await.on::<MetadataRequest>(|_, _| Action::Silence).start();
     let error = Admin::connect(&config(&broker.servers()).with_call_timeout(Duration::from_secs(4))).await.err().expect("no answer");
     let ClientError::Request(RequestError::TimedOut { timeout, .. }) = error else { panic!("{error}") };
@@ -168,7 +168,7 @@ async fn one_partitions_failure_leaves_the_others_alone_and_a_moved_leader_is_as
 }
 
 #[tokio::test]
-async fn a_question_that_an_old_broker_does_not_know_is_not_asked() {
+async fn an_unsupported_query_is_not_sent_to_an_old_broker() {
     let bound = Bound::new().await.versions(ApiKey::ListOffsets, 0, 5);
     let port = bound.port();
     let broker = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 0))).start();
@@ -180,7 +180,7 @@ async fn a_question_that_an_old_broker_does_not_know_is_not_asked() {
 }
 
 #[tokio::test]
-async fn a_group_is_asked_of_its_new_coordinator() {
+async fn a_group_request_follows_a_moved_coordinator() {
     let bound = Bound::new().await;
     let port = bound.port();
     let mut moved = false;

@@ -17,8 +17,8 @@ use ottla::protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
 };
 
-use super::fake_broker::{Action, Bound, FakeBroker, closed_port, metadata, metadata_for, stranger};
-use super::proxy::{Mood, Proxy};
+use super::fake_broker::{Action, Bound, FakeBroker, closed_port, metadata, metadata_for, non_kafka_server};
+use super::proxy::{ProxyMode, Proxy};
 
 async fn connect(servers: &str) -> Result<Cluster, ClientError> {
     let config = ClientConfig::builder(ClientKind::Admin)
@@ -30,7 +30,7 @@ async fn connect(servers: &str) -> Result<Cluster, ClientError> {
 
 #[tokio::test]
 async fn every_address_is_reported_with_its_reason() {
-    let (closed, http) = (closed_port().await, stranger(b"HTTP/1.0 400 No\r\n", false).await);
+    let (closed, http) = (closed_port().await, non_kafka_server(b"HTTP/1.0 400 No\r\n", false).await);
     let error = connect(&format!("127.0.0.1:{closed},{http},no-such-host.invalid:9092")).await.err().expect("nobody is there").to_string();
     assert!(
         error.starts_with(&format!("could not connect to 127.0.0.1:{closed}: connection refused; {http}: answers HTTP, not Kafka; ")),
@@ -130,7 +130,7 @@ fn names_another_then_itself(broker: Bound, port: i32) -> FakeBroker {
 }
 
 #[tokio::test]
-async fn a_broker_that_wants_it_sends_the_client_back_to_the_bootstrap_servers() {
+async fn a_broker_can_require_a_rebootstrap() {
     let (first, second) = (Bound::new().await, Bound::new().await);
     let first = names_another_then_itself(first, second.port());
     let second = second
@@ -180,7 +180,7 @@ async fn controllers_describe_each_other() {
 }
 
 #[tokio::test]
-async fn a_lost_broker_is_named_until_it_is_back() {
+async fn a_lost_broker_is_reported_until_it_returns() {
     let proxy = Proxy::start().await;
     let port = i32::from(proxy.address.port());
     let broker = Bound::new().await.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0))).start();
@@ -188,10 +188,10 @@ async fn a_lost_broker_is_named_until_it_is_back() {
     let cluster = connect(&proxy.address.to_string()).await.expect("connects");
     let mut lost = cluster.lost_brokers();
     assert!(lost.borrow().is_empty());
-    proxy.turn(Mood::Close);
+    proxy.turn(ProxyMode::Close);
     let named = lost.wait_for(|lost| !lost.is_empty()).await.expect("the client lives").clone();
     assert_eq!(named, BTreeMap::from([(proxy.address.to_string(), "closes every connection at once".to_owned())]));
-    proxy.turn(Mood::Forward);
+    proxy.turn(ProxyMode::Forward);
     lost.wait_for(|lost| lost.is_empty()).await.expect("the client lives");
 }
 
@@ -214,7 +214,7 @@ async fn a_connection_that_nobody_uses_is_closed_and_made_again() {
 }
 
 #[tokio::test]
-async fn a_client_without_metadata_for_long_starts_over_unless_it_must_not() {
+async fn a_metadata_timeout_triggers_a_rebootstrap_unless_disabled() {
     for (strategy, starts_over) in [("rebootstrap", true), ("none", false)] {
         let (first, second) = (Bound::new().await, Bound::new().await);
         let first = names_another_then_itself(first, second.port());

@@ -98,7 +98,7 @@ async fn closing_says_which_commit_it_could_not_do() {
 }
 
 #[tokio::test]
-async fn a_commit_speaks_for_the_generation_that_decided_it() {
+async fn a_commit_keeps_the_generation_in_which_it_was_issued() {
     let joined = Arc::new(AtomicBool::new(false));
     let has_joined = Arc::clone(&joined);
     let rebalance = Arc::new(AtomicBool::new(false));

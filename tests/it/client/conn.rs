@@ -10,7 +10,7 @@ use ottla::protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, ListGroupsRequest, ListGroupsResponse, MetadataRequest, MetadataResponse,
 };
 
-use super::fake_broker::{Action, Bound, Gate, metadata, stranger};
+use super::fake_broker::{Action, Bound, Gate, metadata, non_kafka_server};
 
 fn options() -> ConnectionOptions {
     let config = ClientConfig::with_servers(ClientKind::Admin, "127.0.0.1:1").expect("valid");
@@ -18,12 +18,12 @@ fn options() -> ConnectionOptions {
 }
 
 async fn refused_as(says: &'static [u8], after_a_line: bool) -> ConnectError {
-    let address = stranger(says, after_a_line).await;
+    let address = non_kafka_server(says, after_a_line).await;
     Connection::connect(address, &options()).await.expect_err("no broker")
 }
 
 #[tokio::test]
-async fn strangers_on_the_port_are_recognised() {
+async fn non_kafka_servers_are_recognized() {
     let disconnected = ConnectError::Disconnected;
     assert_eq!(refused_as(b"HTTP/1.1 400 Bad Request\r\n\r\n", false).await, disconnected(Disconnect::AnswersHttp));
     assert_eq!(refused_as(b"<!DOCTYPE HTML>", true).await, disconnected(Disconnect::AnswersHttp), "it waits for a line");
@@ -93,7 +93,7 @@ async fn a_request_that_an_old_version_cannot_carry_is_not_sent() {
 }
 
 #[tokio::test]
-async fn requests_are_pipelined_and_answers_find_their_askers() {
+async fn pipelined_responses_reach_the_right_callers() {
     let gate = Gate::new();
     let held = gate.clone();
     let broker = Bound::new()

@@ -136,7 +136,7 @@ pub(super) fn partition() -> TopicPartition {
 }
 
 #[tokio::test]
-async fn all_records_come_in_order_and_the_position_is_behind_what_was_handed_out() {
+async fn records_arrive_in_order_and_advance_the_position() {
     let broker = with_log().await.start();
     let consumer = consumer(&broker, &[("auto.offset.reset", "earliest"), ("max.poll.records", "2")]).await;
     consumer.assign([partition()]);
@@ -170,7 +170,7 @@ async fn a_position_out_of_range_is_reset_as_the_policy_says() {
 }
 
 #[tokio::test]
-async fn a_seek_takes_back_the_report_that_a_partition_has_no_offset() {
+async fn a_seek_clears_a_pending_no_offset_error() {
     let broker = with_log().await.start();
     let consumer = consumer(&broker, &[("auto.offset.reset", "none")]).await;
     consumer.assign([partition()]);
@@ -334,7 +334,7 @@ pub(super) fn partitions(numbers: &[i32]) -> Vec<TopicPartition> {
 }
 
 /// Polls until the rebalance listener has received `count` events.
-pub(super) async fn hear(consumer: &Consumer, events: &Events, count: usize) -> Vec<RebalanceEvent> {
+pub(super) async fn await_events(consumer: &Consumer, events: &Events, count: usize) -> Vec<RebalanceEvent> {
     let polling = async {
         while events.lock().expect("no panic").len() < count {
             consumer.poll(Duration::from_millis(5)).await.expect("no error");
@@ -363,7 +363,7 @@ async fn rebalancing_member(assignments: Vec<Vec<i32>>, assignor: &str) -> (Fake
     let heartbeat = move |request: &HeartbeatRequest| if has_heard.load(Ordering::SeqCst) { told(request) } else { ErrorCode::None };
     let broker = with_group(assignments, heartbeat).await;
     let (consumer, events) = member(&broker, assignor).await;
-    hear(&consumer, &events, 1).await;
+    await_events(&consumer, &events, 1).await;
     is_due.store(true, Ordering::SeqCst);
     (broker, consumer, events)
 }
@@ -376,7 +376,7 @@ async fn an_eager_member_commits_and_gives_all_up_before_it_joins_again() {
         RebalanceEvent::Revoked(partitions(&[0, 1])),
         RebalanceEvent::Assigned(partitions(&[1, 2])),
     ];
-    assert_eq!(hear(&consumer, &events, 3).await, expected);
+    assert_eq!(await_events(&consumer, &events, 3).await, expected);
     assert_eq!(consumer.group_member(), Some(("m-1".to_owned(), 2)));
     let before = consumer.assignment();
     consumer.close(LONG).await.expect("commits");
@@ -393,7 +393,7 @@ async fn a_cooperative_member_keeps_what_stays_its_own_and_joins_again_for_the_r
         RebalanceEvent::Assigned(Vec::new()),
         RebalanceEvent::Assigned(partitions(&[2])),
     ];
-    assert_eq!(hear(&consumer, &events, 4).await, expected);
+    assert_eq!(await_events(&consumer, &events, 4).await, expected);
     assert_eq!(consumer.assignment(), partitions(&[1, 2]));
 }
 
@@ -404,9 +404,9 @@ async fn after_heartbeat_error(error: ErrorCode) -> (Vec<RebalanceEvent>, usize)
     let takes_turn = Arc::clone(&is_due);
     let broker = with_group(vec![vec![0]], move |_| if takes_turn.swap(false, Ordering::SeqCst) { error } else { ErrorCode::None }).await;
     let (consumer, events) = member(&broker, "range").await;
-    hear(&consumer, &events, 1).await;
+    await_events(&consumer, &events, 1).await;
     is_due.store(true, Ordering::SeqCst);
-    let heard = hear(&consumer, &events, 3).await;
+    let heard = await_events(&consumer, &events, 3).await;
     (heard, broker.requests::<JoinGroupRequest>().iter().filter(|(_, request)| request.member_id.is_empty()).count())
 }
 
@@ -474,7 +474,7 @@ async fn heartbeats_go_on_while_the_commit_before_a_rebalance_is_under_way() {
         broker.wait_for::<HeartbeatRequest>(before + 3).await;
         gate.open();
     };
-    let (events, ()) = tokio::join!(hear(&consumer, &events, 3), opening);
+    let (events, ()) = tokio::join!(await_events(&consumer, &events, 3), opening);
     assert_eq!(events[1], RebalanceEvent::Revoked(partitions(&[0])));
 }
 
@@ -494,7 +494,7 @@ async fn a_fetch_that_a_broker_fails_to_serve_is_asked_for_again() {
 }
 
 #[tokio::test]
-async fn a_lost_answer_to_a_sync_is_asked_for_again() {
+async fn sync_group_is_retried_after_a_lost_response() {
     let mut lost = false;
     let bound = coordinator(vec![vec![0]], |_| ErrorCode::None).await;
     let bound = bound.on::<SyncGroupRequest>(move |_, _| match std::mem::replace(&mut lost, true) {

@@ -74,7 +74,7 @@ async fn coordinator(
     bound.on::<FetchRequest>(|_, _| Action::Silence).start()
 }
 
-fn fine(epoch: i32, partitions: Option<&[i32]>) -> ConsumerGroupHeartbeatResponse {
+fn ok_response(epoch: i32, partitions: Option<&[i32]>) -> ConsumerGroupHeartbeatResponse {
     let topic = |partitions: &[i32]| TopicPartitions { topic_id: ID, partitions: partitions.to_vec(), ..Default::default() };
     let assignment = partitions.map(|it| Assignment { topic_partitions: vec![topic(it)], ..Default::default() });
     ConsumerGroupHeartbeatResponse { member_epoch: epoch, heartbeat_interval_ms: 5, assignment, ..Default::default() }
@@ -105,7 +105,7 @@ fn partitions(numbers: &[i32]) -> Vec<TopicPartition> {
 }
 
 /// Polls until the rebalance listener has received `count` events.
-async fn hear(consumer: &Consumer, events: &Events, count: usize) -> Vec<RebalanceEvent> {
+async fn await_events(consumer: &Consumer, events: &Events, count: usize) -> Vec<RebalanceEvent> {
     while events.lock().expect("no panic").len() < count {
         consumer.poll(Duration::from_millis(5)).await.expect("no error");
     }
@@ -121,11 +121,11 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
     let positioned = Arc::new(AtomicBool::new(false));
     let ready = Arc::clone(&positioned);
     let broker = coordinator(move |request| match (request.member_epoch, acknowledged(request).as_deref()) {
-        (0, _) => fine(1, Some(&[0, 1])),
+        (0, _) => ok_response(1, Some(&[0, 1])),
         // Revoke one partition once the member has offsets to commit.
-        (1, _) if ready.load(Ordering::Relaxed) => fine(2, Some(&[1])),
-        (2, Some([1])) => fine(3, Some(&[1, 2])),
-        (epoch, _) => fine(epoch.max(1), None),
+        (1, _) if ready.load(Ordering::Relaxed) => ok_response(2, Some(&[1])),
+        (2, Some([1])) => ok_response(3, Some(&[1, 2])),
+        (epoch, _) => ok_response(epoch.max(1), None),
     });
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[]).await;
@@ -136,12 +136,12 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
         RebalanceEvent::Assigned(Vec::new()),
         RebalanceEvent::Assigned(partitions(&[2])),
     ];
-    hear(&consumer, &events, 1).await;
+    await_events(&consumer, &events, 1).await;
     for partition in partitions(&[0, 1]) {
         assert_eq!(consumer.position(&partition).await, Ok(5));
     }
     positioned.store(true, Ordering::Relaxed);
-    assert_eq!(hear(&consumer, &events, 4).await, expected);
+    assert_eq!(await_events(&consumer, &events, 4).await, expected);
     assert_eq!(consumer.assignment(), partitions(&[1, 2]));
     let member = consumer.group_member().expect("in the group");
     consumer.close(LONG).await.expect("commits");
@@ -163,16 +163,16 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
 async fn a_fenced_member_loses_its_partitions_and_joins_again_under_its_id() {
     let mut told = false;
     let broker = coordinator(move |request| match (request.member_epoch, acknowledged(request).as_deref()) {
-        (0, _) => fine(4, Some(&[0])),
+        (0, _) => ok_response(4, Some(&[0])),
         (4, Some([0])) if !std::mem::replace(&mut told, true) => refused(ErrorCode::FencedMemberEpoch),
-        (epoch, _) => fine(epoch, None),
+        (epoch, _) => ok_response(epoch, None),
     });
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[("enable.auto.commit", "false")]).await;
     consumer.subscribe(["t"]).expect("a group");
     let expected =
         [RebalanceEvent::Assigned(partitions(&[0])), RebalanceEvent::Lost(partitions(&[0])), RebalanceEvent::Assigned(partitions(&[0]))];
-    assert_eq!(hear(&consumer, &events, 3).await, expected);
+    assert_eq!(await_events(&consumer, &events, 3).await, expected);
     let joins: Vec<String> = broker
         .requests::<ConsumerGroupHeartbeatRequest>()
         .into_iter()
@@ -191,15 +191,15 @@ async fn a_fenced_member_keeps_its_old_epoch_and_stays_out_until_it_polls() {
     let broker = coordinator(move |request| match request.member_epoch {
         0 => {
             last += 1;
-            fine(last, Some(&[0]))
+            ok_response(last, Some(&[0]))
         }
         4 if is_fenced.load(Ordering::SeqCst) => refused(ErrorCode::FencedMemberEpoch),
-        epoch => fine(epoch, None),
+        epoch => ok_response(epoch, None),
     });
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[("enable.auto.commit", "false")]).await;
     consumer.subscribe(["t"]).expect("a group");
-    hear(&consumer, &events, 1).await;
+    await_events(&consumer, &events, 1).await;
     let before = consumer.group_metadata().expect("a group");
     fences.store(true, Ordering::SeqCst);
     while events.lock().expect("no panic").len() < 2 {
@@ -209,16 +209,16 @@ async fn a_fenced_member_keeps_its_old_epoch_and_stays_out_until_it_polls() {
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_eq!(consumer.group_metadata(), Ok(before));
     assert_eq!(consumer.commit_sync().await, Err(ConsumerError::CommitFailed));
-    hear(&consumer, &events, 3).await;
+    await_events(&consumer, &events, 3).await;
     assert_eq!(consumer.group_metadata().map(|group| group.generation_id), Ok(5));
 }
 
 #[tokio::test]
 async fn a_member_asks_for_committed_offsets_with_its_epoch() {
-    let broker = coordinator(|request| fine(4, (request.member_epoch == 0).then_some(&[0]))).await;
+    let broker = coordinator(|request| ok_response(4, (request.member_epoch == 0).then_some(&[0]))).await;
     let (consumer, events) = consumer(&broker, &[]).await;
     consumer.subscribe(["t"]).expect("a group");
-    hear(&consumer, &events, 1).await;
+    await_events(&consumer, &events, 1).await;
     broker.wait_for::<OffsetFetchRequest>(1).await;
     let asked = broker.requests::<OffsetFetchRequest>().remove(0).1.groups.remove(0);
     assert_eq!(asked.member_id.map(|id| (id, asked.member_epoch)), consumer.group_member());
@@ -226,27 +226,27 @@ async fn a_member_asks_for_committed_offsets_with_its_epoch() {
 
 #[tokio::test]
 async fn subscribing_right_after_unsubscribing_joins_again() {
-    let broker = coordinator(|request| fine(1, (request.member_epoch == 0).then_some(&[0]))).await;
+    let broker = coordinator(|request| ok_response(1, (request.member_epoch == 0).then_some(&[0]))).await;
     let (consumer, events) = consumer(&broker, &[]).await;
     consumer.subscribe(["t"]).expect("a group");
-    hear(&consumer, &events, 1).await;
+    await_events(&consumer, &events, 1).await;
     consumer.unsubscribe();
     consumer.subscribe(["t"]).expect("a group");
-    tokio::time::timeout(LONG, hear(&consumer, &events, 2)).await.expect("another assignment");
+    tokio::time::timeout(LONG, await_events(&consumer, &events, 2)).await.expect("another assignment");
     assert_eq!(consumer.assignment(), partitions(&[0]));
 }
 
 #[tokio::test]
 async fn a_regular_expression_is_the_coordinators_to_resolve() {
     let broker = coordinator(|request| match request.member_epoch {
-        0 => fine(1, Some(&[2])),
-        epoch => fine(epoch, None),
+        0 => ok_response(1, Some(&[2])),
+        epoch => ok_response(epoch, None),
     });
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[("group.remote.assignor", "range")]).await;
     consumer.subscribe_server_pattern("t.*").expect("a group");
     // The topic's name is asked for by its id.
-    assert_eq!(hear(&consumer, &events, 1).await, [RebalanceEvent::Assigned(partitions(&[2]))]);
+    assert_eq!(await_events(&consumer, &events, 1).await, [RebalanceEvent::Assigned(partitions(&[2]))]);
     let (_, join) = broker.requests::<ConsumerGroupHeartbeatRequest>().remove(0);
     assert_eq!((join.subscribed_topic_regex.as_deref(), join.server_assignor.as_deref()), (Some("t.*"), Some("range")));
     assert_eq!(join.subscribed_topic_names, Some(Vec::new()));
@@ -254,11 +254,11 @@ async fn a_regular_expression_is_the_coordinators_to_resolve() {
 
 #[tokio::test]
 async fn a_static_member_keeps_its_place_when_it_closes() {
-    let broker = coordinator(|request| fine(request.member_epoch.max(1), (request.member_epoch == 0).then_some(&[0])));
+    let broker = coordinator(|request| ok_response(request.member_epoch.max(1), (request.member_epoch == 0).then_some(&[0])));
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[("group.instance.id", "i")]).await;
     consumer.subscribe(["t"]).expect("a group");
-    hear(&consumer, &events, 1).await;
+    await_events(&consumer, &events, 1).await;
     consumer.close(LONG).await.expect("closes");
     let (_, last) = broker.requests::<ConsumerGroupHeartbeatRequest>().pop().expect("heartbeats");
     assert_eq!((last.member_epoch, last.instance_id.as_deref()), (-2, Some("i")));
@@ -266,11 +266,11 @@ async fn a_static_member_keeps_its_place_when_it_closes() {
 
 #[tokio::test]
 async fn unsubscribing_leaves_the_group() {
-    let broker = coordinator(|request| fine(request.member_epoch.max(1), (request.member_epoch == 0).then_some(&[0])));
+    let broker = coordinator(|request| ok_response(request.member_epoch.max(1), (request.member_epoch == 0).then_some(&[0])));
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[]).await;
     consumer.subscribe(["t"]).expect("a group");
-    hear(&consumer, &events, 1).await;
+    await_events(&consumer, &events, 1).await;
     consumer.unsubscribe();
     while broker.requests::<ConsumerGroupHeartbeatRequest>().last().is_none_or(|(_, last)| last.member_epoch != -1) {
         consumer.poll(Duration::from_millis(5)).await.expect("no error");
@@ -279,7 +279,7 @@ async fn unsubscribing_leaves_the_group() {
 }
 
 #[tokio::test]
-async fn what_a_member_cannot_help_comes_out_of_poll() {
+async fn unrecoverable_errors_are_returned_from_poll() {
     for code in
         [ErrorCode::UnsupportedAssignor, ErrorCode::UnreleasedInstanceId, ErrorCode::GroupMaxSizeReached, ErrorCode::UnsupportedVersion]
     {
@@ -296,12 +296,12 @@ async fn a_moved_or_loading_coordinator_is_asked_again() {
     let mut codes = vec![ErrorCode::NotCoordinator, ErrorCode::CoordinatorLoadInProgress];
     let broker = coordinator(move |request| match codes.pop() {
         Some(code) => refused(code),
-        None => fine(request.member_epoch.max(1), (request.member_epoch == 0).then_some(&[0])),
+        None => ok_response(request.member_epoch.max(1), (request.member_epoch == 0).then_some(&[0])),
     });
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[]).await;
     consumer.subscribe(["t"]).expect("a group");
-    assert_eq!(hear(&consumer, &events, 1).await, [RebalanceEvent::Assigned(partitions(&[0]))]);
+    assert_eq!(await_events(&consumer, &events, 1).await, [RebalanceEvent::Assigned(partitions(&[0]))]);
     assert_eq!(broker.requests::<FindCoordinatorRequest>().len(), 2);
 }
 
@@ -318,7 +318,7 @@ async fn properties_of_the_other_protocol_are_refused() {
     );
     assert_eq!(refused(&[("group.remote.assignor", "range")]), "group.remote.assignor cannot be set when group.protocol=CLASSIC");
     assert_eq!(build(&[("group.protocol", "CONSUMER"), ("group.remote.assignor", "range")]), Ok(()));
-    let broker = coordinator(|_| fine(1, None)).await;
+    let broker = coordinator(|_| ok_response(1, None)).await;
     let config = ClientConfig::builder(ClientKind::Consumer).flag("bootstrap.servers", broker.servers()).flag("group.id", "g").build();
     let classic = Consumer::new(&config.expect("valid")).await.expect("connects");
     assert_eq!(classic.subscribe_server_pattern("t"), Err(ConsumerError::ClassicProtocol));

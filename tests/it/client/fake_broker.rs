@@ -47,7 +47,7 @@ impl Gate {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct ReceivedRequest {
     pub(crate) api: Api,
     pub(crate) key: ApiKey,
     pub(crate) version: i16,
@@ -63,7 +63,7 @@ struct State {
     versions: BTreeMap<Api, VersionRange>,
     features: Vec<(&'static str, i16)>,
     api_versions_max: i16,
-    seen: Vec<Seen>,
+    seen: Vec<ReceivedRequest>,
 }
 
 /// A broker that is bound and not yet serving, so that its port can go into others' scripts.
@@ -148,7 +148,7 @@ impl FakeBroker {
         self.address.to_string()
     }
 
-    pub(crate) fn seen(&self) -> Vec<Seen> {
+    pub(crate) fn seen(&self) -> Vec<ReceivedRequest> {
         self.state.lock().expect("no panic").seen.clone()
     }
 
@@ -216,7 +216,7 @@ fn answer(frame: Bytes, connection: usize, state: &Mutex<State>) -> Action<Bytes
     let header = decode_request_header(&mut reader).expect("a request header");
     let key = Api::from_code(header.request_api_key).expect("a known API");
     let body = reader.into_rest();
-    state.seen.push(Seen { api: key, key: key.key(), version, connection, body: body.clone() });
+    state.seen.push(ReceivedRequest { api: key, key: key.key(), version, connection, body: body.clone() });
     if key == Api::ApiVersions && !state.scripts.contains_key(&key) {
         return Action::Answer(api_versions(&state, header.correlation_id, version));
     }
@@ -307,7 +307,7 @@ pub(crate) async fn closed_port() -> i32 {
 }
 
 /// Starts a server that replies `says` to any input (a whole line if `after_a_line`), and closes.
-pub(crate) async fn stranger(says: &'static [u8], after_a_line: bool) -> SocketAddr {
+pub(crate) async fn non_kafka_server(says: &'static [u8], after_a_line: bool) -> SocketAddr {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     tokio::spawn(async move {

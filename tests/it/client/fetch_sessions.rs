@@ -90,7 +90,7 @@ async fn later_fetches_only_say_what_changed() {
 }
 
 #[tokio::test]
-async fn a_forgotten_session_is_begun_anew_and_nothing_is_lost() {
+async fn an_evicted_session_is_recreated_without_loss() {
     let broker = broker(Some(1)).await;
     let fetches = fetches(&broker).await;
     let forgotten = fetches.iter().position(|(_, epoch, _)| *epoch == 1).expect("an incremental fetch");

@@ -16,7 +16,7 @@ use ottla::protocol::messages::{
 use test_support::broker::Broker;
 
 use super::fake_broker::{Action, Bound, FakeBroker, closed_port, metadata};
-use super::proxy::{Mood, Proxy};
+use super::proxy::{ProxyMode, Proxy};
 
 /// The Metadata response of fake brokers, which a test can change.
 #[derive(Clone)]
@@ -70,7 +70,7 @@ async fn refreshed_id(cluster: &Cluster) -> Result<String, ClientError> {
 /// Makes a proxy lead to another broker, and waits until the client has lost its old connection.
 async fn redirect(proxy: &Proxy, cluster: &Cluster, target: Option<&FakeBroker>) {
     let connection = cluster.connection(1, Use::General).await.expect("connects");
-    proxy.turn(Mood::Close);
+    proxy.turn(ProxyMode::Close);
     while !connection.is_closed() {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }

@@ -21,7 +21,7 @@ use ottla::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, M
 use super::fake_broker::{Action, Bound, FakeBroker, Gate, metadata, metadata_for};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Taken {
+struct StoredBatch {
     epoch: i16,
     base_sequence: i32,
     values: Vec<String>,
@@ -30,7 +30,7 @@ struct Taken {
 /// A log that checks sequences as a leader does.
 #[derive(Default)]
 struct FakeLog {
-    taken: Vec<Taken>,
+    taken: Vec<StoredBatch>,
     requests: usize,
 }
 
@@ -59,7 +59,7 @@ impl FakeLog {
                 return (ErrorCode::OutOfOrderSequenceNumber, -1);
             }
         }
-        self.taken.push(Taken { epoch: header.producer_epoch, base_sequence: header.base_sequence, values });
+        self.taken.push(StoredBatch { epoch: header.producer_epoch, base_sequence: header.base_sequence, values });
         (ErrorCode::None, end)
     }
 }
@@ -289,7 +289,7 @@ async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
 }
 
 #[tokio::test]
-async fn the_leader_of_a_deleted_topic_does_not_hold_off_that_of_its_successor() {
+async fn a_recreated_topic_uses_its_new_leader() {
     for newest_version in [12, 13] {
         let (old, new) = (Bound::new().await, Bound::new().await);
         let ports = [(1, old.port()), (2, new.port())];
@@ -398,7 +398,7 @@ async fn what_cannot_be_delivered_in_time_fails_with_the_reason() {
 }
 
 #[tokio::test]
-async fn an_error_that_will_not_pass_fails_at_once_and_the_rest_goes_on() {
+async fn a_non_retriable_error_fails_at_once_and_other_records_continue() {
     let refusal: Refusal = Box::new(|number, _| if number == 0 { refuse(ErrorCode::TopicAuthorizationFailed) } else { None });
     let fixture = broker(&[1], refusal).await;
     let producer = producer(&fixture.broker.servers(), &[]).await;
@@ -443,7 +443,7 @@ async fn a_record_beyond_the_largest_request_is_refused() {
 }
 
 #[tokio::test]
-async fn closing_in_no_time_fails_what_is_left() {
+async fn closing_with_zero_timeout_fails_pending_records() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(|_, _| Action::Silence);
     let broker = bound.start();
@@ -608,7 +608,7 @@ async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_nex
 }
 
 /// A leader that stores `older` but reports an error for it, which it does only after the next request has come. It refuses `invalid`.
-async fn doubting_the_older() -> (Fixture, Producer) {
+async fn with_ambiguous_first_write() -> (Fixture, Producer) {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let (appending, gate, mut has_doubted) = (Arc::clone(&log), Gate::new(), false);
     let bound = with_metadata(Bound::new().await, &[1]).on::<ProduceRequest>(move |request, _| {
@@ -638,7 +638,7 @@ async fn doubting_the_older() -> (Fixture, Producer) {
 
 #[tokio::test]
 async fn a_refused_batch_does_not_duplicate_an_older_one_that_may_be_stored() {
-    let (fixture, producer) = doubting_the_older().await;
+    let (fixture, producer) = with_ambiguous_first_write().await;
     let (older, invalid, last) = (send(&producer, "older").await, send(&producer, "invalid").await, send(&producer, "last").await);
     invalid.wait().await.expect_err("refused");
     older.wait().await.expect("delivered");
@@ -680,7 +680,7 @@ async fn the_callbacks_of_a_partition_come_in_the_order_of_its_records() {
 #[tokio::test]
 async fn a_callback_waits_for_that_of_an_older_batch_which_is_sent_again() {
     for younger in ["younger", "invalid"] {
-        let (_fixture, producer) = doubting_the_older().await;
+        let (_fixture, producer) = with_ambiguous_first_write().await;
         let values = ["older".to_owned(), younger.to_owned()];
         assert_eq!(called_back(&producer, &values).await, values);
     }

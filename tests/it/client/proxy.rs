@@ -17,7 +17,7 @@ use super::fake_broker::closed_port;
 
 /// What the proxy does with connections, those that are open too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mood {
+pub(crate) enum ProxyMode {
     Forward,
     /// As `Forward`, and keeps the requests for [`Proxy::take_requests`].
     Record,
@@ -38,7 +38,7 @@ pub(crate) struct Recorded {
 
 pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
-    mood: watch::Sender<(Mood, Option<SocketAddr>)>,
+    mood: watch::Sender<(ProxyMode, Option<SocketAddr>)>,
     requests: Arc<Mutex<Vec<Recorded>>>,
     task: AbortHandle,
 }
@@ -65,7 +65,7 @@ impl Proxy {
     pub(crate) async fn start() -> Proxy {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let address = listener.local_addr().expect("bound");
-        let mood = watch::Sender::new((Mood::Close, None));
+        let mood = watch::Sender::new((ProxyMode::Close, None));
         let moods = mood.clone();
         let requests = Arc::<Mutex<Vec<Recorded>>>::default();
         let recorded = Arc::clone(&requests);
@@ -86,11 +86,11 @@ impl Proxy {
     }
 
     pub(crate) fn forward_to(&self, broker: SocketAddr) {
-        self.mood.send_replace((Mood::Forward, Some(broker)));
+        self.mood.send_replace((ProxyMode::Forward, Some(broker)));
     }
 
     /// Closes all connections and switches the mode for new ones.
-    pub(crate) fn turn(&self, mood: Mood) {
+    pub(crate) fn turn(&self, mood: ProxyMode) {
         self.mood.send_modify(|state| state.0 = mood);
     }
 
@@ -100,25 +100,25 @@ impl Proxy {
     }
 }
 
-async fn serve(mut client: TcpStream, (mood, broker): (Mood, Option<SocketAddr>), recorded: &Mutex<Vec<Recorded>>) {
-    if let Mood::Say(words) = mood {
+async fn serve(mut client: TcpStream, (mood, broker): (ProxyMode, Option<SocketAddr>), recorded: &Mutex<Vec<Recorded>>) {
+    if let ProxyMode::Say(words) = mood {
         let mut request = [0; 4];
         if client.read_exact(&mut request).await.is_ok() {
             let _ = client.write_all(words).await;
         }
     }
-    let (Mood::Forward | Mood::Record | Mood::Cut(_), Some(broker)) = (mood, broker) else { return };
+    let (ProxyMode::Forward | ProxyMode::Record | ProxyMode::Cut(_), Some(broker)) = (mood, broker) else { return };
     let Ok(mut upstream) = TcpStream::connect(broker).await else { return };
-    if mood == Mood::Forward {
+    if mood == ProxyMode::Forward {
         let _ = copy_bidirectional(&mut client, &mut upstream).await;
         return;
     }
     let (mut requests, mut to_client) = client.split();
     let (answers, mut to_broker) = upstream.split();
-    let mut answers = answers.take(if let Mood::Cut(bytes) = mood { bytes } else { u64::MAX });
+    let mut answers = answers.take(if let ProxyMode::Cut(bytes) = mood { bytes } else { u64::MAX });
     let forwarding = async {
         match mood {
-            Mood::Record => record(&mut requests, &mut to_broker, recorded).await,
+            ProxyMode::Record => record(&mut requests, &mut to_broker, recorded).await,
             _ => copy(&mut requests, &mut to_broker).await.map(|_| ()),
         }
     };

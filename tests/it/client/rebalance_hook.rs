@@ -16,18 +16,18 @@ use tokio::time::timeout;
 
 use super::consumer::{LONG, consumer, coordinator, partition, rebalancing};
 use super::fake_broker::FakeBroker;
-use crate::exactly_once::{committed, create_topics, write};
+use crate::exactly_once::{committed, create_topics, write_input};
 
 const MOMENT: Duration = Duration::from_millis(5);
 
 /// A hook that fails its first call for each event, after a few heartbeats. It seeks to offset 3.
-struct Hesitant<'a> {
+struct FailOnceHook<'a> {
     broker: &'a FakeBroker,
     /// Each call, with the number of joins and the assignment at its end.
     calls: Vec<(RebalanceEvent, usize, Vec<TopicPartition>)>,
 }
 
-impl Hesitant<'_> {
+impl FailOnceHook<'_> {
     async fn handle(&mut self, consumer: &Consumer, event: RebalanceEvent) -> Result<(), ConsumerError> {
         match event {
             RebalanceEvent::Lost(_) => tokio::time::sleep(10 * MOMENT).await,
@@ -51,7 +51,7 @@ impl Hesitant<'_> {
     }
 }
 
-impl RebalanceHook for Hesitant<'_> {
+impl RebalanceHook for FailOnceHook<'_> {
     type Error = ConsumerError;
 
     async fn on_partitions_revoked(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
@@ -81,7 +81,7 @@ async fn each_step_of_a_rebalance_waits_until_the_hook_has_succeeded() {
         let broker = bound.await.start();
         let consumer = consumer(&broker, &[("group.id", "g"), ("auto.offset.reset", "none"), ("heartbeat.interval.ms", "5")]).await;
         consumer.subscribe(["t"]).expect("a group");
-        let mut hook = Hesitant { broker: &broker, calls: Vec::new() };
+        let mut hook = FailOnceHook { broker: &broker, calls: Vec::new() };
         let mut first = hook.until(&consumer, 2).await;
         if first.is_none() {
             first = consumer.poll_with_hook(LONG, &mut hook).await.expect("records").first().map(|record| record.offset);
@@ -154,7 +154,7 @@ async fn hand_over_in_a_transaction(protocol: (&'static str, &'static str)) {
     let broker = Broker::start_with(&options);
     let servers = broker.address.to_string();
     create_topics(&servers).await;
-    write(&servers, 1..=30).await;
+    write_input(&servers, 1..=30).await;
     let (first, mut first_hook) = copier(&servers, protocol, "first").await;
     let mut copied = 0;
     while copied < 30 {
@@ -194,9 +194,9 @@ async fn a_transaction_that_the_hook_commits_is_where_the_next_member_starts() {
 
 /// Notes how many partitions each rebalance has added.
 #[derive(Default)]
-struct Ends(Vec<usize>);
+struct AddedCounts(Vec<usize>);
 
-impl RebalanceHook for Ends {
+impl RebalanceHook for AddedCounts {
     type Error = ConsumerError;
 
     async fn on_partitions_revoked(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
@@ -214,14 +214,14 @@ impl RebalanceHook for Ends {
 }
 
 #[tokio::test]
-async fn a_rebalance_that_adds_nothing_ends_for_the_hook_too() {
+async fn the_hook_is_called_for_an_empty_assignment() {
     let broker = Broker::start_with(&["--ephemeral", "--override", "group.initial.rebalance.delay.ms=0"]);
     broker.connect().create_topic("t", 1);
     let strategy = "partition.assignment.strategy";
     for (key, value) in [(strategy, "range"), (strategy, "cooperative-sticky"), ("group.protocol", "consumer")] {
         let builder = ClientConfig::builder(ClientKind::Consumer).property("bootstrap.servers", broker.address.to_string());
         let config = builder.property("group.id", value).property("allow.auto.create.topics", "false").property(key, value).build();
-        let (consumer, mut ends) = (Consumer::new(&config.expect("valid")).await.expect("connects"), Ends::default());
+        let (consumer, mut ends) = (Consumer::new(&config.expect("valid")).await.expect("connects"), AddedCounts::default());
         // The member joins with nothing, gets a partition, and only gives it up.
         for (topic, added) in [("none", 0), ("t", 1), ("none", 0)] {
             consumer.subscribe([topic]).expect("a group");

@@ -12,7 +12,7 @@ use ottla::protocol::messages::join_group_response::JoinGroupResponseMember;
 use ottla::protocol::messages::{ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, MetadataRequest};
 use tokio::time::{sleep, timeout};
 
-use super::consumer::{LONG, consumer, coordinator, hear, member, partition, partitions, read};
+use super::consumer::{LONG, consumer, coordinator, await_events, member, partition, partitions, read};
 use super::fake_broker::{Action, metadata, metadata_for};
 
 #[tokio::test]
@@ -36,7 +36,7 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
         let offsets = BTreeMap::from([(partition(), OffsetAndMetadata::from(5))]);
         assert_eq!(consumer.commit_sync_offsets(&offsets).await, Err(ConsumerError::CommitFailed));
         assert_eq!(consumer.commit_sync().await, Err(ConsumerError::CommitFailed));
-        hear(&consumer, &events, 3).await;
+        await_events(&consumer, &events, 3).await;
         assert_eq!(consumer.group_metadata().map(|group| group.generation_id), Ok(2));
     }
 }
@@ -45,10 +45,10 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
 async fn subscribing_right_after_unsubscribing_joins_again() {
     let broker = coordinator(vec![vec![0]], |_| ErrorCode::None).await.start();
     let (consumer, events) = member(&broker, "range").await;
-    hear(&consumer, &events, 1).await;
+    await_events(&consumer, &events, 1).await;
     consumer.unsubscribe();
     consumer.subscribe(["t"]).expect("a group");
-    timeout(LONG, hear(&consumer, &events, 2)).await.expect("another assignment");
+    timeout(LONG, await_events(&consumer, &events, 2)).await.expect("another assignment");
     assert_eq!((consumer.assignment(), broker.requests::<LeaveGroupRequest>().len()), (partitions(&[0]), 1));
 }
 

@@ -9,10 +9,10 @@ use ottla::client::consumer::Consumer;
 use ottla::client::{Admin, Producer, ProducerRecord};
 use ottla::common::topic_partition::TopicPartition;
 
-use super::proxy::{Mood, Proxy};
+use super::proxy::{ProxyMode, Proxy};
 
 /// A response whose correlation id matches no request.
-const A_STRANGERS_ANSWER: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0];
+const UNMATCHED_RESPONSE: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0];
 const TLS_ALERT: &[u8] = &[0x15, 3, 3, 0, 2, 2, 40];
 
 fn config(kind: ClientKind, proxy: &Proxy, properties: &[(&str, &str)]) -> ClientConfig {
@@ -65,19 +65,19 @@ async fn clients_outlive_whatever_a_proxy_does_while_the_broker_restarts() {
     }
 
     let moods = [
-        Mood::Close,
-        Mood::Say(b"HTTP/1.1 503 Service Unavailable\r\n\r\n"),
-        Mood::Say(TLS_ALERT),
-        Mood::Say(A_STRANGERS_ANSWER),
-        Mood::Cut(20),
-        Mood::Cut(900),
+        ProxyMode::Close,
+        ProxyMode::Say(b"HTTP/1.1 503 Service Unavailable\r\n\r\n"),
+        ProxyMode::Say(TLS_ALERT),
+        ProxyMode::Say(UNMATCHED_RESPONSE),
+        ProxyMode::Cut(20),
+        ProxyMode::Cut(900),
     ];
     for (round, mood) in moods.into_iter().enumerate() {
         let (first, second) = (format!("{round} plain"), format!("{round} transactional"));
         let outage = async {
             proxy.turn(mood);
             tokio::time::sleep(Duration::from_millis(300)).await;
-            proxy.turn(Mood::Forward);
+            proxy.turn(ProxyMode::Forward);
         };
         let in_transaction = async {
             transactional.begin_transaction().expect("no transaction is open");

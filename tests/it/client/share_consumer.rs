@@ -82,7 +82,7 @@ async fn records_are_accepted_by_the_next_poll_or_commit() {
 }
 
 #[tokio::test]
-async fn an_explicit_acknowledgement_decides_what_comes_again() {
+async fn explicit_acknowledgements_control_redelivery() {
     let broker = prepare(&["a", "b", "c", "d"]).await;
     let consumer = consumer(&broker, &[EXPLICIT]).await;
     let records = consumer.poll(LONG).await.expect("records");
@@ -127,7 +127,7 @@ async fn members_share_a_partition() {
 }
 
 #[tokio::test]
-async fn what_a_share_group_does_not_have_is_refused() {
+async fn unsupported_share_consumer_options_are_rejected() {
     let builder = ClientConfig::builder(ClientKind::Consumer).of_share_group().flag("bootstrap.servers", "localhost:1");
     let config = builder.clone().build().expect("valid");
     let error = ShareConsumer::new(&config).await.err().expect("no group");

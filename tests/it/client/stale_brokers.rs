@@ -265,7 +265,7 @@ async fn the_late_answer_of_a_follower_that_was_given_up_resets_nothing() {
 }
 
 #[tokio::test]
-async fn the_offset_of_a_deleted_topic_is_not_taken_for_that_of_its_successor() {
+async fn a_deleted_topics_offset_is_not_used_after_recreation() {
     let successor = Uuid::from_u128(8);
     let bound = coordinator(Vec::new(), |_| ErrorCode::None).await;
     let port = bound.port();

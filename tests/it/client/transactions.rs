@@ -273,7 +273,7 @@ async fn nothing_can_be_sent_before_or_between_transactions() {
 }
 
 #[tokio::test]
-async fn passing_errors_of_coordinators_are_waited_out() {
+async fn transient_coordinator_errors_are_retried() {
     let passing = [ErrorCode::CoordinatorNotAvailable, ErrorCode::CoordinatorLoadInProgress, ErrorCode::ConcurrentTransactions];
     let script = Script::of(&[
         (ApiKey::FindCoordinator, &passing[..1]),
@@ -355,7 +355,7 @@ async fn a_record_that_is_too_large_makes_the_transaction_abortable() {
 }
 
 #[tokio::test]
-async fn fatal_errors_leave_only_closing() {
+async fn after_a_fatal_error_only_close_works() {
     for (key, code) in [
         (ApiKey::EndTxn, ErrorCode::InvalidTxnState),
         (ApiKey::EndTxn, ErrorCode::InvalidProducerIdMapping),

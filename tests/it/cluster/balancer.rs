@@ -48,7 +48,7 @@ fn change_first_record(segment: &Path) {
 }
 
 #[test]
-fn it_only_advises_until_it_may_heal_and_a_pause_holds_it_back() {
+fn the_balancer_moves_replicas_only_when_enabled_and_not_paused() {
     let mut cluster = Cluster::start();
     create(&cluster, "all", "1:2:3");
     create(&cluster, "two", "3:1");
@@ -155,7 +155,7 @@ fn a_setting_that_could_not_be_followed_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_returns_deletes_what_was_replaced_only_if_told_and_not_the_last_copy_of_a_record() {
+async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
     let mut cluster = Cluster::planned();
     // Keep the high watermark checkpoints stale, so that they are useless after the crash.
     cluster.nodes[2].add_properties("replica.high.watermark.checkpoint.interval.ms=3600000");

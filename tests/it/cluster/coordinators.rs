@@ -12,24 +12,24 @@ use test_support::wait::TIMEOUT;
 
 use super::*;
 use crate::broker::transactions;
-use crate::exactly_once::{Life, application, committed, create_topics, doubles, until_copied, write};
+use crate::exactly_once::{CrashCountdown, application, committed, create_topics, doubles, until_copied, write_input};
 
 /// Kills the coordinator of a group and that of a transaction while an application copies records.
 async fn copies_once(group: Vec<(&'static str, &'static str)>) {
     let mut cluster = Cluster::start();
     let servers = cluster.bootstrap();
     create_topics(&servers).await;
-    write(&servers, 1..=100).await;
-    let running = tokio::spawn(application(servers.clone(), group, Life::new(i64::MAX)));
+    write_input(&servers, 1..=100).await;
+    let running = tokio::spawn(application(servers.clone(), group, CrashCountdown::new(i64::MAX)));
     until_copied(&servers, &running).await;
     let mut count = 100;
     for (topic, key) in [("__consumer_offsets", "copiers"), ("__transaction_state", "copier")] {
         let leaders = cluster.whole(topic).await;
         let partitions = i32::try_from(leaders.len()).expect("a few");
         let victim = leaders[&java_hash::partition_for(key, partitions)];
-        write(&servers, count + 1..=count + 300).await;
+        write_input(&servers, count + 1..=count + 300).await;
         cluster.take(victim).kill();
-        write(&servers, count + 301..=count + 400).await;
+        write_input(&servers, count + 301..=count + 400).await;
         count += 400;
         until_copied(&servers, &running).await;
         cluster.start_nodes(&[u16::try_from(victim).expect("a small id")]);
@@ -51,7 +51,7 @@ async fn each_record_counts_once_with_a_consumer_group() {
 
 /// Such a coordinator may have a successor, where the producer has a newer transaction or epoch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_coordinator_that_cannot_write_does_not_end_a_producer_that_is_ahead_of_it() {
+async fn a_stale_coordinator_does_not_fence_a_newer_producer() {
     const STATE: &str = "__transaction_state";
     let mut cluster = Cluster::start();
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[("transactional.id", "other")])).await.expect("connects");
@@ -74,7 +74,7 @@ async fn a_coordinator_that_cannot_write_does_not_end_a_producer_that_is_ahead_o
     let all = AlterConfigOp { name: "min.insync.replicas".to_owned(), value: Some("3".to_owned()), type_: AlterConfigOpType::Set };
     let altered = cluster.admin().await.incremental_alter_configs(&[(topic.clone(), vec![all])].into(), false).await;
     altered[&topic].as_ref().expect("altered");
-    cluster.spread_metadata();
+    cluster.sync_metadata();
     assert_eq!(errors(epoch - 2)[0], ErrorCode::ProducerFenced, "an old epoch needs no write");
     let end = Instant::now() + TIMEOUT;
     while errors(epoch) != [ErrorCode::CoordinatorNotAvailable; 2] {

@@ -18,7 +18,7 @@ fn lines() -> String {
     (0..RECORDS).map(|n| format!("{n:01000}\n")).collect()
 }
 
-fn segments(dir: &Path) -> Vec<PathBuf> {
+fn segment_paths(dir: &Path) -> Vec<PathBuf> {
     let files = std::fs::read_dir(dir).expect("listed").map(|entry| entry.expect("an entry").path());
     let mut paths: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|it| it == "log")).collect();
     paths.sort();
@@ -45,7 +45,7 @@ async fn filled() -> Cluster {
     let line = format!("kafka-console-producer --bootstrap-server {servers} --topic t --command-property acks=all");
     assert!(call(&line).input(lines().as_bytes()).output().await.status.success());
     wait_until_async("all have the segments", async || {
-        (1..=3).all(|id| segments(&cluster.dir.path().join(format!("data-{id}/t-0"))).len() > 2)
+        (1..=3).all(|id| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).len() > 2)
     })
     .await;
     cluster
@@ -55,7 +55,7 @@ async fn filled() -> Cluster {
 async fn a_reader_gets_what_the_leader_has_lost_and_a_scrub_repairs_the_followers() {
     let cluster = filled().await;
     let servers = cluster.bootstrap();
-    let first = |id: i32| segments(&cluster.dir.path().join(format!("data-{id}/t-0"))).swap_remove(0);
+    let first = |id: i32| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).swap_remove(0);
     // Two nodes have lost the same block, and the leader another one too.
     for (id, position) in [(1, 0), (2, 0), (1, 400_000)] {
         overwrite(&first(id), position, &[0; 4096]);
@@ -78,7 +78,7 @@ async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
     std::fs::create_dir_all(data.join(format!("t-0.{}-stray", "0".repeat(32)))).expect("created");
     let aside = data.join(format!("t-0.{}-stray/damaged", "0".repeat(32)));
     std::fs::write(&aside, "in the way").expect("written");
-    overwrite(&segments(&data.join("t-0"))[0], 0, &[0; 4096]);
+    overwrite(&segment_paths(&data.join("t-0"))[0], 0, &[0; 4096]);
     let read =
         call(&format!("kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning --exit-at-end")).output().await;
     assert!(read.status.success() && read.stdout == lines().as_bytes(), "{}", String::from_utf8_lossy(&read.stderr));
@@ -108,7 +108,7 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
     let leader = cluster.whole("__consumer_offsets").await[&partition];
     // Each follower has another byte wrong, so whichever leads needs the other.
     for (id, is_first) in (1..=3).filter(|id| *id != leader).zip([true, false]) {
-        let path = segments(&cluster.dir.path().join(format!("data-{id}/__consumer_offsets-{partition}"))).swap_remove(0);
+        let path = segment_paths(&cluster.dir.path().join(format!("data-{id}/__consumer_offsets-{partition}"))).swap_remove(0);
         let names = || -> Vec<u64> {
             let content = std::fs::read(&path).expect("read");
             (0..).zip(content.windows(7)).filter(|(_, bytes)| *bytes == b"readers").map(|(position, _)| position).collect()
@@ -129,7 +129,7 @@ async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
     connection.create_topic_with("t", 1, &[("segment.bytes", "1048576")]);
     let value = "x".repeat(300_000);
     (0..6).for_each(|_| assert_eq!(connection.produce("t", 0, batch(&[&value]), -1).error_code, 0));
-    overwrite(&segments(&data.join("t-0"))[0], 400_000, b"y");
+    overwrite(&segment_paths(&data.join("t-0"))[0], 400_000, b"y");
     assert_eq!(connection.fetch("t", 0, 1).error_code, ErrorCode::CorruptMessage.code());
     assert_eq!([0, 2].map(|offset| connection.fetch("t", 0, offset).error_code), [0, 0]);
     let from_start = ["--alter", "--group", "queue", "--add-config", "share.auto.offset.reset=earliest"];
@@ -160,7 +160,7 @@ async fn a_leader_whose_followers_refuse_an_uncommitted_batch_hands_the_partitio
     wait_until_async("node 1 leads", async || leader.connect().produce("t", 0, batch(&["committed"]), -1).error_code == 0).await;
     follower.signal(rustix::process::Signal::STOP);
     // The pending fetch gets the first batch, so none is in flight when the second is written.
-    let path = segments(&cluster.dir.path().join("data-1/t-0")).swap_remove(0);
+    let path = segment_paths(&cluster.dir.path().join("data-1/t-0")).swap_remove(0);
     assert_eq!(connection.produce("t", 0, batch(&["sent"]), 1).error_code, 0);
     assert_eq!(connection.produce("t", 0, batch(&["uncommitted"]), 1).error_code, 0);
     overwrite(&path, std::fs::metadata(&path).expect("there").len() - 3, b"x");

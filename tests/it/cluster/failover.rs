@@ -108,7 +108,7 @@ async fn a_rolling_restart_loses_nothing() {
 }
 
 /// Writes numbers to these partitions of `t`, to all at once, until it is told to stop.
-async fn write_side_by_side(config: &ClientConfig, partitions: &[i32], written: &AtomicU32, is_over: &AtomicBool) {
+async fn write_concurrently(config: &ClientConfig, partitions: &[i32], written: &AtomicU32, is_over: &AtomicBool) {
     let producer = Producer::connect(config).await.expect("connects");
     while !is_over.load(Ordering::SeqCst) {
         let text = written.load(Ordering::SeqCst).to_string();
@@ -137,7 +137,7 @@ async fn a_rolling_restart_with_many_partitions_loses_nothing() {
     let writer = {
         let (runtime, config) = (tokio::runtime::Handle::current(), cluster.config(ClientKind::Producer, &[]));
         let (busy, written, is_over) = (busy.clone(), Arc::clone(&written), Arc::clone(&is_over));
-        std::thread::spawn(move || runtime.block_on(write_side_by_side(&config, &busy, &written, &is_over)))
+        std::thread::spawn(move || runtime.block_on(write_concurrently(&config, &busy, &written, &is_over)))
     };
     until(&written, 2).await;
     for id in 1..=3_u16 {

@@ -20,7 +20,7 @@ fn syncs_every_record(connection: &mut Connection, topic: &str) -> bool {
 }
 
 /// Returns a cluster with the topic `t`, and the leader of its one partition.
-async fn patient_cluster() -> (Cluster, i32) {
+async fn stable_isr_cluster() -> (Cluster, i32) {
     // The follower must stay in the ISR, however slow the machine is.
     let cluster = Cluster::start_with("replica.lag.time.max.ms=600000\nbroker.session.timeout.ms=60000");
     cluster.create("t", 1).await;
@@ -30,7 +30,7 @@ async fn patient_cluster() -> (Cluster, i32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_request_is_appended_while_the_first_waits_for_a_follower() {
-    let (mut cluster, leader) = patient_cluster().await;
+    let (mut cluster, leader) = stable_isr_cluster().await;
     send(&Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects"), "t", 0, "copied").await;
     let segment = cluster.dir.path().join(format!("data-{leader}/t-0/{:020}.log", 0));
     let (follower, leader) = (cluster.take(leader % 3 + 1), cluster.take(leader));
@@ -54,7 +54,7 @@ async fn the_next_request_is_appended_while_the_first_waits_for_a_follower() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
-    let (mut cluster, leader) = patient_cluster().await;
+    let (mut cluster, leader) = stable_isr_cluster().await;
     let follower = leader % 3 + 1;
     send(&Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects"), "t", 0, "copied").await;
     // A log's first sync opens this file, and waits there if it is a pipe.

@@ -21,7 +21,7 @@ async fn health_at(servers: &str, options: &str) -> (Option<i32>, Vec<String>) {
 }
 
 /// Polls until exactly these problems are reported. No poll may report a healthy cluster.
-async fn comes_to(cluster: &Cluster, options: &str, expected: &[&str]) {
+async fn await_problems(cluster: &Cluster, options: &str, expected: &[&str]) {
     let end = Instant::now() + TIMEOUT;
     loop {
         let (code, kinds) = health(cluster, options).await;
@@ -35,15 +35,15 @@ async fn comes_to(cluster: &Cluster, options: &str, expected: &[&str]) {
 }
 
 #[tokio::test]
-async fn it_follows_the_loss_of_a_node_and_of_the_majority() {
+async fn health_reports_the_loss_of_a_node_and_of_the_quorum() {
     let mut cluster = Cluster::start();
     cluster.create("t", 3).await;
     cluster.whole("t").await;
     assert_eq!(health(&cluster, "--wait 60s").await, (Some(0), Vec::new()));
 
     cluster.take(3).kill();
-    comes_to(&cluster, "--can-stop 2", &["wouldLoseMajority", "wouldFallBelowMinIsr"]).await;
-    comes_to(&cluster, "--quiet", &["brokerFenced", "voterSilent", "underReplicated"]).await;
+    await_problems(&cluster, "--can-stop 2", &["wouldLoseMajority", "wouldFallBelowMinIsr"]).await;
+    await_problems(&cluster, "--quiet", &["brokerFenced", "voterSilent", "underReplicated"]).await;
     assert_eq!(health(&cluster, "--wait 200ms").await.0, Some(1));
 
     cluster.start_nodes(&[3]);
@@ -52,7 +52,7 @@ async fn it_follows_the_loss_of_a_node_and_of_the_majority() {
     // Nodes 1 and 2 both lead a partition, and nobody is left to elect other leaders.
     cluster.take(2).kill();
     cluster.take(3).kill();
-    comes_to(&cluster, "--timeout 1500", &["brokerUnreachable", "noQuorumLeader", "offline", "underMinIsr"]).await;
+    await_problems(&cluster, "--timeout 1500", &["brokerUnreachable", "noQuorumLeader", "offline", "underMinIsr"]).await;
 }
 
 #[tokio::test]
@@ -62,7 +62,7 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
     tool("kafka-topics", &["--bootstrap-server", &servers, "--create", "--topic", "t", "--replica-assignment", "1:2"]);
     // The new replica is on a dead broker, so the move cannot end.
     cluster.take(3).kill();
-    comes_to(&cluster, "--quiet", &["brokerFenced", "voterSilent"]).await;
+    await_problems(&cluster, "--quiet", &["brokerFenced", "voterSilent"]).await;
     let partition = ottla::client::TopicPartition::new("t", 0);
     let targets = BTreeMap::from([(partition.clone(), Some(vec![1, 2, 3]))]);
     cluster.admin().await.alter_partition_reassignments(&targets).await.remove(&partition).expect("an outcome").expect("begun");
@@ -77,7 +77,7 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
 }
 
 #[tokio::test]
-async fn what_only_one_broker_has_does_not_let_another_stop() {
+async fn one_brokers_config_does_not_make_another_safe_to_stop() {
     let mut cluster = Cluster::planned();
     let outside = free_address().to_string();
     let text = std::fs::read_to_string(&cluster.nodes[0].properties).expect("text");

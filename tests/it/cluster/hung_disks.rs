@@ -33,8 +33,8 @@ fn is_acknowledged(leader: &Broker, partition: i32) -> bool {
 fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
     let mut cluster = started_with(|dir, id| {
         // Only the hung disk may shrink the ISR, however slow the machine is.
-        let patience = "replica.lag.time.max.ms=600000\nbroker.session.timeout.ms=60000\nlog.dir.hang.timeout.ms=15000\n";
-        format!("log.dirs={0}/a-{id},{0}/b-{id}\nmetadata.log.dir={0}/metadata-{id}\n{patience}", dir.display())
+        let timeouts = "replica.lag.time.max.ms=600000\nbroker.session.timeout.ms=60000\nlog.dir.hang.timeout.ms=15000\n";
+        format!("log.dirs={0}/a-{id},{0}/b-{id}\nmetadata.log.dir={0}/metadata-{id}\n{timeouts}", dir.display())
     });
     create(&cluster, "t", "1:2:3,1:2:3,2:1:3,2:1:3");
     let [first, second] = [1, 2].map(|id| cluster.take(id));
@@ -67,7 +67,7 @@ fn logged_first(cluster: &mut Cluster) -> (Broker, PathBuf) {
 }
 
 #[test]
-fn a_node_ends_when_its_metadata_disk_is_given_up() {
+fn a_node_exits_when_its_metadata_disk_times_out() {
     let mut cluster = started_with(|dir, id| format!("metadata.log.dir={}/metadata-{id}\nlog.dir.hang.timeout.ms=5000\n", dir.display()));
     let (first, log) = logged_first(&mut cluster);
     make_pipe(&cluster.dir.path().join("metadata-1/__cluster_metadata-0/quorum-state.tmp"));

@@ -15,7 +15,7 @@ mod rebalance;
 mod secured;
 mod service;
 mod start;
-mod story;
+mod event_log;
 mod tokens;
 mod voters;
 

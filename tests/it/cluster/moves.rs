@@ -184,7 +184,7 @@ fn start_with(ids: &[u16], edit: &dyn Fn(String) -> String) -> Cluster {
 }
 
 #[test]
-fn a_broker_without_the_listener_is_not_taken_for_gone() {
+fn a_broker_without_the_listener_is_not_treated_as_gone() {
     let outside = free_address().to_string();
     let cluster = start_with(&[1], &|text: String| {
         let text = text.replace("\nlisteners=", &format!("\nlisteners=OUTSIDE://{outside},"));
@@ -231,7 +231,7 @@ fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
 }
 
 #[test]
-fn the_active_controller_unregisters_the_broker_that_its_node_was() {
+fn the_active_controller_unregisters_its_own_former_broker() {
     let mut cluster = Cluster::planned();
     let file = cluster.nodes[0].properties.display().to_string();
     let text = std::fs::read_to_string(&file).expect("text");

@@ -17,7 +17,7 @@ fn in_two_racks() -> Cluster {
 /// Runs a tool against node 1. Returns whether it has succeeded, its output and its errors.
 pub(super) fn ask(cluster: &Cluster, line: &str) -> (bool, String, String) {
     // The tool may connect to any broker.
-    cluster.spread_metadata();
+    cluster.sync_metadata();
     let line = format!("{line} --bootstrap-server 127.0.0.1:{}", cluster.nodes[0].port);
     let words: Vec<&str> = line.split(' ').collect();
     let output = run(words[0], &words[1..]);
@@ -30,7 +30,7 @@ pub(super) fn await_output(cluster: &Cluster, line: &str, is_expected: impl Fn(&
     wait_until(std::fmt::from_fn(|f| write!(f, "another answer to {line} than {:?}", ask(cluster, line))), || {
         is_expected(&ask(cluster, line).1)
     });
-    cluster.spread_metadata();
+    cluster.sync_metadata();
 }
 
 pub(super) fn create(cluster: &Cluster, topic: &str, assignment: &str) {
@@ -60,7 +60,7 @@ fn every_plan_spreads_a_partition_over_the_racks() {
 }
 
 #[test]
-fn a_broker_that_is_down_is_called_so_and_stops_only_what_needs_it() {
+fn a_down_broker_is_reported_and_blocks_only_operations_that_need_it() {
     let mut cluster = in_two_racks();
     create(&cluster, "kept", "3:1");
     create(&cluster, "other", "1");

@@ -21,7 +21,7 @@ pub(super) fn throttles(said: &str) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_skew_is_seen_and_evened_out_across_an_interruption() {
+async fn skew_is_detected_and_rebalanced_despite_an_interruption() {
     let cluster = Cluster::start();
     create(&cluster, "large", "1:2,1:2,1:2");
     fill(&cluster, "large", 3).await;
@@ -59,7 +59,7 @@ async fn a_skew_is_seen_and_evened_out_across_an_interruption() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_broker_is_healed_unasked_and_the_rest_is_named() {
+async fn a_dead_brokers_replicas_are_replaced_by_default_or_reported() {
     let mut cluster = Cluster::start();
     create(&cluster, "all", "1:2:3");
     create(&cluster, "two", "3:1");

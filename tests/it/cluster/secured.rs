@@ -76,7 +76,7 @@ async fn controllers_log_in_by_scram_before_they_have_a_leader() {
 }
 
 #[tokio::test]
-async fn a_renewal_under_another_name_reaches_no_connection_between_nodes() {
+async fn a_renewed_certificate_with_another_name_is_not_used_between_nodes() {
     let mut cluster =
         start_with("SSL", |authority| authority.issue("CN=stranger", &["127.0.0.1"], Validity::days(1)).expect("issued").keystore());
     let [file, renewal, old] = ["node.pem", "renewal.pem", "old.pem"].map(|name| cluster.dir.path().join(name));

@@ -7,7 +7,7 @@ use test_support::wait::TIMEOUT;
 use super::*;
 
 #[test]
-fn an_empty_directory_does_not_found_a_second_cluster() {
+fn an_empty_directory_does_not_bootstrap_a_second_cluster() {
     let cluster = Cluster::planned();
     let file = cluster.nodes[0].properties.display().to_string();
     let output = command(&["--config", &file]).output().expect("runs");

@@ -54,7 +54,7 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn later_levels_wait_for_all_voters_and_let_one_be_unregistered() {
+async fn feature_upgrades_wait_for_all_voters_and_allow_unregistering_one() {
     let mut cluster = Cluster::planned();
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2]);
@@ -65,7 +65,7 @@ async fn later_levels_wait_for_all_voters_and_let_one_be_unregistered() {
     assert!(refusal.contains("needs metadata.version 4.4-IV2") && refusal.contains("--feature metadata.version=33"), "{refusal}");
     cluster.start_nodes(&[3]);
     tool_when_ready("kafka-features", &["--bootstrap-server", &servers, "upgrade", "--release-version", "4.4"]);
-    cluster.spread_metadata();
+    cluster.sync_metadata();
 
     let quorum = cluster.admin().await.describe_metadata_quorum().await.expect("described");
     let leaving = quorum.voters.iter().find(|voter| voter.replica_id != quorum.leader_id).expect("a follower");
@@ -78,7 +78,7 @@ async fn later_levels_wait_for_all_voters_and_let_one_be_unregistered() {
     wait_for_controllers(3);
     // A controller that runs registers again.
     tool("kafka-cluster", &["unregister-controller", "--id", &id, "--bootstrap-server", &servers]);
-    cluster.spread_metadata();
+    cluster.sync_metadata();
     wait_for_controllers(3);
 
     assert_eq!(cluster.take(leaving.replica_id).terminate(), Some(0));

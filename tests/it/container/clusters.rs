@@ -55,7 +55,7 @@ fn a_container_that_cannot_join_the_others_refuses() {
 }
 
 #[test]
-fn a_sole_node_founds_its_cluster() {
+fn a_single_node_bootstraps_its_cluster() {
     let zookeeper = "KAFKA_LISTENERS=PLAINTEXT://{clients} KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181 KAFKA_BROKER_ID=1";
     for container in [
         Container::new().with(zookeeper),

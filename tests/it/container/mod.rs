@@ -130,7 +130,7 @@ fn the_node_sees_the_variables_to_which_its_file_refers() {
 }
 
 #[test]
-fn variables_that_harm_nobody_do_not_end_the_container() {
+fn harmless_variables_do_not_stop_the_container() {
     let container = Container::new().with(
         r#"KAFKA_LISTENERS=PLAINTEXT://{clients} KAFKA_LOG4J_LOGGERS="kafka.controller=INOF,kafka.authorizer.logger=INFO"
            ALLOW_PLAINTEXT_LISTENER="yes" KAFKA_CLIENT_USERS=ann KAFKA_INTER_BROKER_USER=node"#,
@@ -154,7 +154,7 @@ fn data_stays_where_it_is_when_bitnamis_file_names_another_place() {
 }
 
 #[test]
-fn a_variable_that_cannot_be_obeyed_is_refused() {
+fn an_unsupported_variable_is_rejected() {
     for (variables, words) in [
         ("KAFKA_LOG4J_ROOT_LOGLEVEL=WRAN", "KAFKA_LOG4J_ROOT_LOGLEVEL: \"WRAN\" is not a log level"),
         ("KAFKA_SSL_KEY_PASSWORD=${KEY_PASSWORD}", "${KEY_PASSWORD} has not been replaced"),

@@ -53,7 +53,7 @@ fn a_password_may_have_dollars_and_braces() {
 }
 
 #[test]
-fn the_text_of_a_reference_is_no_password_for_scram() {
+fn a_literal_config_reference_is_not_a_valid_scram_password() {
     let with_password = |password: &str| {
         with_listener("CLIENT", "SASL_PLAINTEXT")
             .with("KAFKA_CLIENT_USERS=app KAFKA_INTER_BROKER_PASSWORD=own KAFKA_CFG_SASL_ENABLED_MECHANISMS=SCRAM-SHA-256")
@@ -104,7 +104,7 @@ fn bitnamis_certificates_keep_out_clients_without_one() {
 }
 
 #[test]
-fn a_guard_that_cannot_be_obeyed_is_refused() {
+fn an_unsupported_security_variable_is_rejected() {
     for (protocol, variables, words) in [
         ("SASL_PLAINTEXT", "KAFKA_CLIENT_USERS=ann,bob KAFKA_CLIENT_PASSWORDS=one", "give each user a password"),
         ("SASL_PLAINTEXT", "KAFKA_CONTROLLER_USER=node", "KAFKA_CONTROLLER_PASSWORD is not"),

@@ -8,7 +8,7 @@ mod generate;
 use std::path::Path;
 
 /// Strips what rustfmt may change: white space, trailing commas and optional braces.
-fn essence(text: &str) -> String {
+fn strip_formatting(text: &str) -> String {
     text.chars().filter(|c| !c.is_whitespace() && !matches!(c, ',' | '{' | '}')).collect()
 }
 
@@ -19,7 +19,7 @@ fn generated_files_are_fresh() {
     let mut stale = Vec::new();
     for (name, text) in &files {
         let committed = std::fs::read_to_string(root.join(name)).unwrap_or_default();
-        let mut words: [Vec<u8>; 2] = [essence(text).into_bytes(), essence(&committed).into_bytes()];
+        let mut words: [Vec<u8>; 2] = [strip_formatting(text).into_bytes(), strip_formatting(&committed).into_bytes()];
         // Formatting sorts imports and `pub use` lines.
         words.iter_mut().for_each(|bytes| bytes.sort_unstable());
         if words[0] != words[1] {

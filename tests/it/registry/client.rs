@@ -69,7 +69,7 @@ async fn a_read_is_repeated_and_a_deletion_is_not() {
 }
 
 #[tokio::test]
-async fn the_login_follows_no_redirect() {
+async fn credentials_are_not_sent_to_a_redirect() {
     let other = Mock::always("200 OK", json!([]));
     let server = Mock::always(&format!("307 Moved\r\nLocation: {}/subjects?token=t", other.url), json!({}));
     let expected = format!("{} redirects to {}/subjects; give the URL of the registry itself", server.url, other.url);

@@ -60,7 +60,7 @@ async fn filters_and_formats_see_the_decoded_text() {
 }
 
 #[tokio::test]
-async fn a_registry_in_a_file_changes_neither_a_copy_nor_the_compatible_mode() {
+async fn a_registry_in_the_config_affects_neither_copies_nor_compatible_mode() {
     let (broker, registry) = start();
     let id = orders(&broker, &registry).await;
     let dir = tempfile::tempdir().expect("a directory");
@@ -82,7 +82,7 @@ async fn a_registry_in_a_file_changes_neither_a_copy_nor_the_compatible_mode() {
 }
 
 #[tokio::test]
-async fn bad_records_are_named_and_the_rest_go_on() {
+async fn bad_records_are_reported_and_processing_continues() {
     let (broker, registry) = start();
     orders(&broker, &registry).await;
     let lines = format!("text\n{}", "\0\0\0\0\x63unknown\n".repeat(30));
@@ -130,7 +130,7 @@ async fn the_producer_takes_no_schema_of_another_context() {
 }
 
 #[tokio::test]
-async fn a_search_decodes_for_itself_however_records_are_printed() {
+async fn a_search_decodes_records_regardless_of_the_output_format() {
     let (broker, registry) = start();
     orders(&broker, &registry).await;
     let url = format!("--topic t {ALL} --schema-registry {}", registry.url);

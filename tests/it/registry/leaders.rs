@@ -46,7 +46,7 @@ fn check(broker: &Broker, ids: &BTreeMap<String, i64>) {
 }
 
 #[test]
-fn a_follower_passes_changes_on_and_knows_them_at_once() {
+fn a_follower_forwards_writes_and_reads_them_back_at_once() {
     let broker = quick_broker();
     let leader = Registry::start(&broker, &QUICK);
     let follower = Registry::start(&broker, &[QUICK[0], QUICK[1], "leader.eligibility=false"]);

@@ -22,7 +22,7 @@ fn tell(registry: &Registry, method: &str, path: &str, body: Value) -> Value {
 }
 
 #[tokio::test]
-async fn no_writer_leaves_out_a_rule_wherever_it_comes_from() -> anyhow::Result<()> {
+async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Result<()> {
     let (broker, registry) = start();
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("text.avsc");
@@ -72,7 +72,7 @@ async fn no_writer_leaves_out_a_rule_wherever_it_comes_from() -> anyhow::Result<
 }
 
 #[tokio::test]
-async fn the_rules_of_a_schema_count_under_any_subject_and_a_reader_names_them_once() {
+async fn schema_rules_apply_under_any_subject_and_readers_warn_once() {
     let (broker, registry) = start();
     broker.connect().create_topic("t", 1);
     let id = tell(&registry, "POST", "/subjects/other/versions", json!({"schema": TEXT, "ruleSet": encryption()}))["id"].clone();

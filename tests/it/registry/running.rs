@@ -26,7 +26,7 @@ fn refusal(command: &mut Command) -> String {
 }
 
 #[test]
-fn a_topic_that_would_lose_schemas_is_refused_with_the_cure() {
+fn a_topic_that_would_lose_schemas_is_rejected_with_a_fix() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic_with("expiring", 1, &[("cleanup.policy", "compact,delete")]);
@@ -117,7 +117,7 @@ fn the_registry_of_a_secure_node_is_not_open() {
 }
 
 #[test]
-fn a_taken_port_is_named_with_the_option_for_another() {
+fn a_port_conflict_suggests_the_port_option() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let with = format!("schema-registry={}", taken.local_addr().expect("an address").port());
     let said = refusal(&mut broker::command(&["--ephemeral", "--listen", "127.0.0.1:0", "--with", &with]));

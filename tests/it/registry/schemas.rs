@@ -165,7 +165,7 @@ fn imports_become_references_unless_the_file_breaks_consumers() {
 }
 
 #[test]
-fn each_side_of_against_has_its_own_imports() {
+fn check_against_resolves_each_versions_imports_separately() {
     let user = User { folder: tempfile::tempdir().unwrap(), url: "not a URL".to_owned() };
     let order = r#"syntax = "proto3"; import "common/money.proto"; message Order { Money total = 1; }"#;
     for (tree, kind) in [("v1", "int64"), ("v2", "string"), ("new", "string")] {
@@ -204,7 +204,7 @@ fn other_include_folders_make_no_new_version() {
 }
 
 #[test]
-fn a_saved_answer_is_registered_as_the_schema_in_it() {
+fn a_saved_api_response_registers_the_schema_in_it() {
     let (_broker, registry) = start();
     let user = User::of(&registry);
     user.write("money.proto", r#"syntax = "proto3"; message Money { int64 cents = 1; }"#);
@@ -317,7 +317,7 @@ fn the_rules_of_a_version_do_not_go_unnoticed() {
 }
 
 #[test]
-fn a_level_or_a_mode_in_the_wrong_place_gets_the_right_command() {
+fn a_misplaced_level_or_mode_argument_suggests_the_right_command() {
     let user = User { folder: tempfile::tempdir().unwrap(), url: "not a URL".to_owned() };
     for line in ["config --set FULL", "config a --set=full", "config a FULL", "mode a --level FULL", "config a --compatibility FULL"] {
         user.says(line, 2, "'ottla schemas config SUBJECT --level FULL'");
@@ -327,7 +327,7 @@ fn a_level_or_a_mode_in_the_wrong_place_gets_the_right_command() {
 }
 
 #[test]
-fn nothing_is_destroyed_without_both_steps_and_consent() {
+fn a_hard_delete_needs_a_soft_delete_and_confirmation() {
     let (_broker, registry) = start();
     let user = User::of(&registry);
     registry.register("a", "AVRO", &order(&["id"]));
@@ -354,7 +354,7 @@ fn nothing_is_destroyed_without_both_steps_and_consent() {
 }
 
 #[test]
-fn a_subject_of_another_context_does_not_stand_in() {
+fn a_subject_of_another_context_is_not_used_as_a_fallback() {
     let (_broker, registry) = start();
     let user = User::of(&registry);
     user.write("new.avsc", &order(&["id", "email"]));

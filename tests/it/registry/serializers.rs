@@ -146,7 +146,7 @@ async fn a_json_schema_is_validated_with_the_files_that_it_refers_to() -> anyhow
 }
 
 #[tokio::test]
-async fn a_secured_registry_needs_its_authority_and_a_login() -> anyhow::Result<()> {
+async fn a_secured_registry_needs_its_ca_and_credentials() -> anyhow::Result<()> {
     let (broker, folder) = (Broker::start(), tempfile::tempdir()?);
     let folder = folder.path().display().to_string();
     assert!(call(&format!("ottla certificates {folder}/made")).output().await.status.success());

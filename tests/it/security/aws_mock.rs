@@ -10,7 +10,7 @@ use ottla::protocol::messages::{
 };
 use ring::{digest, hmac};
 
-use super::web::{Asked, Web};
+use super::web::{HttpRequest, Web};
 use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata};
 
 /// The session token for key ids that start with `ASIA`. Every secret key is `s3cret/ID`.
@@ -121,7 +121,7 @@ impl Msk {
 }
 
 /// Returns `ID REGION` if a request to STS has a valid signature.
-pub(super) fn verify_request(asked: &Asked) -> Option<String> {
+pub(super) fn verify_request(asked: &HttpRequest) -> Option<String> {
     let (credential, rest) = asked.header("authorization").strip_prefix("AWS4-HMAC-SHA256 Credential=")?.split_once(", SignedHeaders=")?;
     let (names, signature) = rest.split_once(", Signature=")?;
     let mut required = asked.headers.keys().filter(|name| *name == "host" || name.starts_with("x-amz-"));

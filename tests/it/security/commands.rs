@@ -59,7 +59,7 @@ async fn one_run_serves_all_connections_and_leaves_the_input_to_the_producer() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn a_screen_leaves_the_terminal_to_a_command_that_asks() {
+async fn the_tui_releases_the_terminal_for_a_password_prompt() {
     use crate::tools::screen::{Screen, is_normal, text};
     let node = Secured::start("");
     succeeds(node.tool("PLAINTEXT", "", "kafka-console-producer --topic t").input(b"hello\n")).await;
@@ -76,7 +76,7 @@ async fn a_screen_leaves_the_terminal_to_a_command_that_asks() {
 }
 
 #[tokio::test]
-async fn a_failure_names_the_program_and_its_last_words_but_no_secret() {
+async fn a_failure_reports_the_program_and_its_error_but_no_secret() {
     let node = Secured::start("");
     for (text, said) in [
         ("echo first >&2; echo 'please log in' >&2; exit 3", "sasl.password.command: \"sh\" failed with exit code 3: \"please log in\""),
@@ -158,7 +158,7 @@ async fn a_profile_keeps_a_command_that_completion_never_runs() {
 }
 
 #[tokio::test]
-async fn nobody_names_a_command_from_afar() {
+async fn credential_commands_cannot_be_set_remotely() {
     let (node, script) = (Secured::start(""), Script::new("echo s3cret-a"));
     let store = node.properties("SASL_SSL", &script.login("PLAIN")).replace('\n', "\nkafkastore.");
     let file = node.write("registry.properties", &format!("listeners=http://127.0.0.1:0\nkafkastore.{store}"));

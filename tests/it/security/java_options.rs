@@ -22,7 +22,7 @@ fn assert_refused(output: &Output, reason: &str) {
 }
 
 #[test]
-fn what_cannot_be_obeyed_ends_nodes_and_tools_whichever_variable_has_it() {
+fn unsupported_options_stop_nodes_and_tools_in_any_variable() {
     let node = Secured::start("ssl.client.auth=requested");
     let refused = [
         "com.sun.net.ssl.checkRevocation=true",
@@ -48,7 +48,7 @@ fn what_cannot_be_obeyed_ends_nodes_and_tools_whichever_variable_has_it() {
 }
 
 #[test]
-fn a_tool_obeys_the_others() {
+fn a_tool_applies_the_supported_options() {
     let node = Secured::start("ssl.enabled.protocols=TLSv1.3");
     node.write("other.pem", new_authority("CN=other").certificate());
     node.write("crl.pem", &node.authority.revoke(&[], Validity::days(1)).expect("a list"));

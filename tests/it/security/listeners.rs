@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_listener_that_cannot_be_secured_ends_the_start() {
+fn a_listener_that_cannot_be_secured_fails_startup() {
     for (protocol, setting, reason) in [
         ("SSL", "ssl.keystore.type=PEM", "ssl.keystore.location"),
         ("SSL", "principal.builder.class=com.example.Names", "cannot load the Java class com.example.Names"),
@@ -29,7 +29,7 @@ fn a_sole_node_starts_without_the_keys_of_its_controllers_listener() {
 }
 
 #[test]
-fn the_log_warns_of_security_that_was_meant_and_is_not_there() {
+fn the_log_warns_of_ineffective_security_settings() {
     let node = Secured::start("listener.name.SSL.ssl.keystore.type=PEM");
     node.logged("listener.name.SSL.ssl.keystore.type has no effect");
     node.write("other-certificates", "");
@@ -43,7 +43,7 @@ fn the_log_warns_of_security_that_was_meant_and_is_not_there() {
 }
 
 #[tokio::test]
-async fn an_added_listener_opens_once_its_settings_are_mended() {
+async fn an_added_listener_opens_once_its_settings_are_fixed() {
     let node = Secured::start("listeners=PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=GSSAPI");
     node.configs("--alter --broker 1 --add-config listeners=[PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0]").await.expect("added");
     node.logged("listener SASL_SSL stays closed");
@@ -54,7 +54,7 @@ async fn an_added_listener_opens_once_its_settings_are_mended() {
 }
 
 #[tokio::test]
-async fn a_dynamic_login_setting_that_would_end_the_next_start_is_refused() {
+async fn a_dynamic_sasl_setting_that_would_break_a_restart_is_rejected() {
     let node = Secured::start(
         "inter.broker.listener.name=SASL_PLAINTEXT\nsasl.mechanism.inter.broker.protocol=PLAIN\n\
          listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
@@ -87,7 +87,7 @@ async fn the_properties_secure_a_listener_whatever_an_old_dynamic_map_says() {
 }
 
 #[test]
-fn the_log_does_not_call_a_setting_ignored_that_counts() {
+fn an_effective_setting_is_not_logged_as_ignored() {
     let node = Secured::start(
         "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.expected.issuer=ours\nssl.keystore.location=\nssl.key.location=server.pem\n\
          listener.name.ssl.ssl.certificate.location=server.pem\nconnection.first.message.timeout.ms=9000\n\

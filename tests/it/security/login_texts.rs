@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 proptest! {
     #[test]
-    fn quoted_words_come_back_as_they_were(arguments in vec("[ -~\té]{0,8}", 0..5), style in 0..3) {
+    fn quoted_words_round_trip(arguments in vec("[ -~\té]{0,8}", 0..5), style in 0..3) {
         let quoted = |word: &String| match style {
             0 => format!("'{}'", word.replace('\'', r"'\''")),
             1 => format!("\"{}\"", word.replace('\\', r"\\").replace('"', "\\\"")),
@@ -19,7 +19,7 @@ proptest! {
     }
 
     #[test]
-    fn profiles_come_back_however_they_are_laid_out(
+    fn aws_profiles_parse_in_any_layout(
         profiles in btree_map("[a-z-]{1,8}", btree_map("[a-z_]{1,8}", "[a-zA-Z0-9/+=][!-~]{0,12}", 0..4), 0..4),
         indent in " {0,3}",
         end in "( #[ -~]{0,5})?\r?\n(\n|; x\n)?",

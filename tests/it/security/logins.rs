@@ -100,7 +100,7 @@ fn no_api_is_served_before_the_login_is_complete() {
 }
 
 #[test]
-fn old_clients_send_their_messages_bare() {
+fn old_clients_can_send_raw_sasl_tokens() {
     let node = Secured::start("");
     for (message, reply) in [("\0alice\0s3cret-a", Some(Bytes::new())), ("\0alice\0s3cret-b", None)] {
         let mut connection = Connection::to(node.address("SASL_PLAINTEXT"));
@@ -213,7 +213,7 @@ fn only_the_first_message_of_a_login_has_a_short_time_limit() {
 }
 
 #[test]
-fn scram_takes_the_flag_y_and_wants_the_header_repeated() {
+fn scram_accepts_gs2_flag_y_and_checks_the_repeated_header() {
     let node = Secured::start("");
     for (header, binding, reason) in [("y,,", "eSws", "unknown user \"eve\""), ("n,,", "eSws", "did not repeat the header")] {
         let mut connection = Connection::to(node.address("SASL_PLAINTEXT"));

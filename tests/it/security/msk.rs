@@ -6,7 +6,7 @@ use ottla::security::secret::Secret;
 use test_support::call::{Call, call};
 
 use super::aws_mock::{self, Msk, SESSION_TOKEN};
-use super::web::{Asked, Web};
+use super::web::{HttpRequest, Web};
 use super::{fails, succeeds};
 
 /// The two client configs that AWS documents, up to the login module's options.
@@ -66,7 +66,7 @@ impl User {
 
     /// Returns who has signed each request to STS, and its body.
     fn asked(&self) -> Vec<String> {
-        let line = |asked: Asked| format!("{} {}", aws_mock::verify_request(&asked).unwrap_or_default(), asked.body);
+        let line = |asked: HttpRequest| format!("{} {}", aws_mock::verify_request(&asked).unwrap_or_default(), asked.body);
         self.sts
             .take()
             .into_iter()
@@ -125,7 +125,7 @@ async fn roles_are_assumed() {
 }
 
 #[tokio::test]
-async fn what_fails_never_gives_way_to_another_identity() {
+async fn a_failed_credential_source_never_falls_back_to_another_identity() {
     let user = User::new().await;
     user.process("ASIA-old", "2001-01-01T00:00:00Z");
     let (none, damaged) = ("/nonexistent", user.write("damaged", "[default]\n\ns3cret"));

@@ -82,7 +82,7 @@ pub(super) fn signed(key: u8, claims: &Value) -> String {
 }
 
 /// The properties of a client that has `token` in a file.
-pub(super) fn holding(secured: &Secured, token: &str) -> String {
+pub(super) fn with_token_file(secured: &Secured, token: &str) -> String {
     format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:{}", secured.write("token", token))
 }
 
@@ -104,7 +104,7 @@ async fn the_log_says_what_is_wrong_with_a_token() {
                     required unsecuredLoginStringClaim_sub=orders;";
     secured.refuses("SASL_SSL", unsigned, "invalid_token", "algorithm is \"none\"").await;
     for (token, reason) in [(token(1, "mail", 3600), "audience is \"mail\""), (token(1, "kafka", -60), "the token of \"orders\" expired")] {
-        secured.refuses("SASL_SSL", &holding(&secured, &token), "invalid_token", reason).await;
+        secured.refuses("SASL_SSL", &with_token_file(&secured, &token), "invalid_token", reason).await;
     }
 }
 
@@ -115,10 +115,10 @@ async fn any_audience_is_accepted_only_on_request() {
         format!("listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys", issuer.url);
     let (allowed, of_mail) = (format!("{keys}\nsasl.oauthbearer.allow.unverified.audience=true"), token(1, "mail", 3600));
     let secured = Secured::start(&allowed);
-    secured.connect("SASL_SSL", &holding(&secured, &of_mail)).await.expect("logs in");
+    secured.connect("SASL_SSL", &with_token_file(&secured, &of_mail)).await.expect("logs in");
     for properties in [keys, format!("{allowed}\nsasl.oauthbearer.expected.audience=kafka")] {
         let secured = Secured::start(&properties);
-        secured.refuses("SASL_SSL", &holding(&secured, &of_mail), "invalid_token", "audience is \"mail\"").await;
+        secured.refuses("SASL_SSL", &with_token_file(&secured, &of_mail), "invalid_token", "audience is \"mail\"").await;
     }
 }
 
@@ -126,7 +126,7 @@ async fn any_audience_is_accepted_only_on_request() {
 async fn the_broker_follows_the_issuer_to_a_new_key() {
     let issuer = Issuer::start();
     let secured = issuer.broker();
-    let old = holding(&secured, &token(1, "kafka", 3600));
+    let old = with_token_file(&secured, &token(1, "kafka", 3600));
     secured.connect("SASL_SSL", &old).await.expect("logs in");
     issuer.key.store(2, Ordering::SeqCst);
     let end = Instant::now() + TIMEOUT;

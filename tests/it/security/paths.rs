@@ -18,7 +18,7 @@ async fn connect(client: &ClientTls, server: &ServerTls, host: &str) -> Result<(
 }
 
 #[tokio::test]
-async fn both_sides_judge_each_path_as_rfc_5280_does() {
+async fn client_and_broker_validate_chains_per_rfc_5280() {
     let golden: Value = serde_json::from_str(include_str!("../../golden/tls/paths.json")).expect("JSON");
     let (authority, lists) = (new_authority("CN=other"), tempfile::NamedTempFile::new().expect("a file"));
     let (usual, path) = (server_certificate(&authority, Validity::days(1)), lists.path().display().to_string());

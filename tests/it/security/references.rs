@@ -5,7 +5,7 @@ use super::*;
 const CLASS: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
 
 #[tokio::test]
-async fn a_request_sees_nothing_that_providers_find() {
+async fn responses_never_reveal_config_provider_values() {
     let files = tempfile::tempdir().expect("a directory");
     let (allowed, private) = (files.path().join("allowed").display().to_string(), files.path().display().to_string());
     std::fs::create_dir(&allowed).expect("created");
@@ -46,7 +46,7 @@ async fn a_request_sees_nothing_that_providers_find() {
 }
 
 #[tokio::test]
-async fn providers_of_a_request_count_within_the_nodes_limits_and_stay_in_effect() {
+async fn dynamic_config_providers_respect_the_nodes_limits_and_persist() {
     let node = Secured::start("");
     let keystore = node.write("new.pem", &server_certificate(&node.authority, Validity::days(300)).keystore());
     for (name, text) in [("path", &*keystore), ("word", SECRET), ("policy", "compact"), ("size", "4711")] {

@@ -28,7 +28,7 @@ fn bad_keystores(authority: &Authority) -> Vec<(String, &'static str)> {
     ]
 }
 
-async fn look(node: &Secured) {
+async fn force_reload(node: &Secured) {
     node.configs("--alter --broker 1 --add-config log.retention.ms=1000000").await.expect("set");
 }
 
@@ -41,7 +41,7 @@ fn holder(node: &Secured, issued: &Issued) -> String {
 }
 
 #[tokio::test]
-async fn no_way_brings_a_bad_keystore_in_and_each_brings_a_good_one() {
+async fn every_reload_path_rejects_bad_keystores_and_accepts_good_ones() {
     let behind_provider = format!("{PROVIDER}\nssl.keystore.location=\nssl.keystore.key=${{dir:.:server.pem}}");
     for (way, more) in [("file", ""), ("provider", &*behind_provider), ("kafka-configs", "")] {
         let node = Secured::start(&format!("{BETWEEN_NODES}\n{more}"));
@@ -51,7 +51,7 @@ async fn no_way_brings_a_bad_keystore_in_and_each_brings_a_good_one() {
                 return node.configs("--alter --broker 1 --add-config listener.name.ssl.ssl.keystore.location=new.pem").await.err();
             }
             replace(&node, "server.pem", keystore);
-            look(&node).await;
+            force_reload(&node).await;
             None
         };
         for (keystore, reason) in bad_keystores(&node.authority) {
@@ -81,23 +81,23 @@ async fn a_renewal_needs_client_auth_where_nodes_show_certificates() {
         file.display()
     ));
     std::fs::write(&file, server_only).expect("written");
-    look(&node).await;
+    force_reload(&node).await;
     assert!(node.logged("listener SSL keeps its certificates: other brokers could no longer connect").contains("lacks clientAuth"));
     node.logged("listener SASL_SSL uses its new certificates");
 }
 
 #[tokio::test]
-async fn a_new_authority_comes_in_steps() {
+async fn the_ca_can_be_rotated_in_steps() {
     let (node, next) = (Secured::start(BETWEEN_NODES), new_authority("CN=next ca"));
     replace(&node, "ca.pem", next.certificate());
-    look(&node).await;
+    force_reload(&node).await;
     node.logged("listener SSL keeps its certificates: other brokers could no longer connect");
     replace(&node, "server.pem", &server_certificate(&next, Validity::days(300)).keystore());
     replace(&node, "ca.pem", &[node.authority.certificate(), next.certificate()].concat());
     let end = Instant::now() + TIMEOUT;
     while node.metric(DAYS_LEFT).round() != 300.0 {
         assert!(Instant::now() < end, "the node does not take the new key");
-        look(&node).await;
+        force_reload(&node).await;
     }
 }
 
@@ -117,7 +117,7 @@ async fn a_revocation_counts_while_the_node_runs_and_no_bad_file_undoes_it() {
     let end = Instant::now() + TIMEOUT;
     while node.connect("SSL", &holder(&node, &left)).await.is_ok() {
         assert!(Instant::now() < end, "the revoked certificate still gets in");
-        look(&node).await;
+        force_reload(&node).await;
     }
     node.logged("the certificate \"CN=left\" is revoked");
     replace(&node, "server.pem", &server_certificate(&node.authority, Validity::days(90)).keystore());
@@ -126,7 +126,7 @@ async fn a_revocation_counts_while_the_node_runs_and_no_bad_file_undoes_it() {
         [(String::new(), "is not a revocation list"), (list(&[], PAST), "the list expired"), (forged, "is not signed by that")]
     {
         replace(&node, "crl.pem", &bad);
-        look(&node).await;
+        force_reload(&node).await;
         node.logged(reason);
         node.connect("SSL", &holder(&node, &left)).await.map(drop).expect_err("still revoked");
         node.connect("SSL", &holder(&node, &kept)).await.expect("still valid");
@@ -134,7 +134,7 @@ async fn a_revocation_counts_while_the_node_runs_and_no_bad_file_undoes_it() {
 }
 
 #[tokio::test]
-async fn a_lost_list_lets_no_revoked_user_in_while_the_node_runs_or_after_a_restart() {
+async fn a_missing_crl_admits_no_revoked_user_even_after_a_restart() {
     let (node, other) = (Secured::start("ssl.client.auth=required\nssl.crl.partial=true"), new_authority("CN=other ca"));
     let left = other.issue("CN=left", &[], Validity::days(1)).expect("issued");
     let own_list = node.authority.revoke(&[], Validity::days(9)).expect("a list");
@@ -146,7 +146,7 @@ async fn a_lost_list_lets_no_revoked_user_in_while_the_node_runs_or_after_a_rest
     replace(&node, "ca.pem", &both_authorities);
     let node = node.restart();
     replace(&node, "crl.pem", &own_list);
-    look(&node).await;
+    force_reload(&node).await;
     node.logged("listener SSL keeps its certificates: ssl.crl.location: the list of \"CN=other ca\" is missing");
     node.connect("SSL", &holder(&node, &left)).await.map(drop).expect_err("still revoked");
 
@@ -168,10 +168,10 @@ async fn a_lost_list_lets_no_revoked_user_in_while_the_node_runs_or_after_a_rest
 
     // A CRL from a CA outside the truststore may belong to an intermediate CA.
     replace(&node, "crl.pem", &(own_list.clone() + &new_authority("CN=middle ca").revoke(&[], Validity::days(9)).expect("a list")));
-    look(&node).await;
+    force_reload(&node).await;
     node.logged("listener SSL uses its new certificates");
     replace(&node, "crl.pem", &own_list);
-    look(&node).await;
+    force_reload(&node).await;
     node.logged("the list of \"CN=middle ca\" is missing");
 }
 

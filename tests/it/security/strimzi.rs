@@ -8,7 +8,7 @@ use ottla::security::sasl::{SaslClient, SaslServer};
 use ottla::security::settings::Settings;
 use serde_json::{Value, json};
 
-use super::oauth::{Issuer, holding, signed, token};
+use super::oauth::{Issuer, with_token_file, signed, token};
 use super::web::Web;
 use super::{Secured, fails, succeeds};
 
@@ -114,7 +114,7 @@ async fn the_broker_checks_what_strimzis_validator_checks() {
     let with = |key: u8, claim: &str, value: Value| {
         let mut claims = json!({"iss": "me", "aud": ["a", "kafka"], "typ": "Bearer", "exp": now + 3600, "name": "ann", "client": "app"});
         claims[claim] = value;
-        holding(&node, &signed(key, &claims))
+        with_token_file(&node, &signed(key, &claims))
     };
     succeeds(node.tool("SASL_SSL", &with(1, "client", Value::Null), "kafka-topics --create --topic a")).await;
     succeeds(node.tool("SASL_SSL", &with(1, "name", Value::Null), "kafka-topics --create --topic b")).await;

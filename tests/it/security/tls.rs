@@ -12,7 +12,7 @@ const FUTURE: Validity = Validity { from_ms: 7_258_118_400_000, to_ms: 7_260_000
 const DAYS_LEFT: &str = "kafka_server_certificate_expiry_days{listener=\"SSL\",store=\"keystore\",subject=\"CN=broker\"}";
 
 /// The properties of a client with a certificate.
-fn holder(node: &Secured, authority: &Authority, subject: &str, validity: Validity) -> String {
+fn with_client_cert(node: &Secured, authority: &Authority, subject: &str, validity: Validity) -> String {
     let keystore = node.write("client.pem", &authority.issue(subject, &[], validity).expect("issued").keystore());
     format!("ssl.keystore.type=PEM\nssl.keystore.location={keystore}")
 }
@@ -32,7 +32,7 @@ async fn records_of_every_size_pass_every_protocol_unchanged() {
 }
 
 #[tokio::test]
-async fn both_sides_name_a_wrong_protocol() {
+async fn client_and_broker_report_a_protocol_mismatch() {
     let node = Secured::start("");
     node.refuses("SSL", "security.protocol=PLAINTEXT", "this port speaks TLS", "listener SSL: this port speaks TLS").await;
     node.refuses("PLAINTEXT", "security.protocol=SSL", "may not speak TLS", "this is a TLS handshake").await;
@@ -59,10 +59,10 @@ async fn a_clients_certificate_is_checked_and_names_its_principal() {
     let node = Secured::start("ssl.client.auth=required\nssl.principal.mapping.rules=RULE:^CN=(.*),O=Example$/$1/L");
     let (subject, valid) = ("CN=Alice,O=Example", Validity::days(1));
     node.refuses("SSL", "", "requires a client certificate", "the TLS handshake failed").await;
-    node.refuses("SSL", &holder(&node, &node.authority, subject, PAST), "expired", "expired on 2020-01-26").await;
-    node.refuses("SSL", &holder(&node, &new_authority("CN=test ca"), subject, valid), "certificate", "sign").await;
-    node.refuses("SSL", &holder(&node, &node.authority, "CN=Eve", valid), "closed the connection", "CN=Eve").await;
-    node.connect("SSL", &holder(&node, &node.authority, subject, valid)).await.expect("accepted");
+    node.refuses("SSL", &with_client_cert(&node, &node.authority, subject, PAST), "expired", "expired on 2020-01-26").await;
+    node.refuses("SSL", &with_client_cert(&node, &new_authority("CN=test ca"), subject, valid), "certificate", "sign").await;
+    node.refuses("SSL", &with_client_cert(&node, &node.authority, "CN=Eve", valid), "closed the connection", "CN=Eve").await;
+    node.connect("SSL", &with_client_cert(&node, &node.authority, subject, valid)).await.expect("accepted");
     node.logged("principal=\"alice\"");
     node.connect("SASL_SSL", ALICE).await.expect("without the listener's prefix, a login needs no certificate");
     // A failed handshake is counted only after connection.failed.authentication.delay.ms.

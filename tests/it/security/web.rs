@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct HttpRequest {
     /// The method and the target.
     pub(super) line: String,
     /// The names are in lower case.
@@ -14,15 +14,15 @@ pub(super) struct Asked {
     pub(super) body: String,
 }
 
-impl Asked {
-    pub(super) fn read(socket: &TcpStream) -> Option<Asked> {
+impl HttpRequest {
+    pub(super) fn read(socket: &TcpStream) -> Option<HttpRequest> {
         let mut reader = BufReader::new(socket);
         let head: Vec<String> = (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
         let headers = head.iter().filter_map(|line| line.split_once(": ")).map(|(name, value)| (name.to_lowercase(), value.to_owned()));
         let headers: BTreeMap<String, String> = headers.collect();
         let mut body = String::new();
         reader.take(headers.get("content-length").map_or(Some(0), |length| length.parse().ok())?).read_to_string(&mut body).ok()?;
-        Some(Asked { line: head.first()?.rsplit_once(' ')?.0.to_owned(), headers, body })
+        Some(HttpRequest { line: head.first()?.rsplit_once(' ')?.0.to_owned(), headers, body })
     }
 
     pub(super) fn header(&self, name: &str) -> &str {
@@ -32,11 +32,11 @@ impl Asked {
 
 pub(super) struct Web {
     pub(super) address: String,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    asked: Arc<Mutex<Vec<HttpRequest>>>,
 }
 
 impl Web {
-    pub(super) fn start(answer: impl Fn(&Asked) -> (u16, String) + Send + 'static) -> Web {
+    pub(super) fn start(answer: impl Fn(&HttpRequest) -> (u16, String) + Send + 'static) -> Web {
         Web::serve(move |asked, mut socket| {
             let (status, body) = answer(asked);
             let _ = write!(socket, "HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}", body.len());
@@ -44,12 +44,12 @@ impl Web {
     }
 
     /// Hands each connection to `serve` once its request is read.
-    pub(super) fn serve(serve: impl Fn(&Asked, TcpStream) + Send + 'static) -> Web {
+    pub(super) fn serve(serve: impl Fn(&HttpRequest, TcpStream) + Send + 'static) -> Web {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let web = Web { address: listener.local_addr().expect("bound").to_string(), asked: Arc::default() };
         let all = Arc::clone(&web.asked);
         std::thread::spawn(move || {
-            for (asked, socket) in listener.incoming().flatten().filter_map(|socket| Some((Asked::read(&socket)?, socket))) {
+            for (asked, socket) in listener.incoming().flatten().filter_map(|socket| Some((HttpRequest::read(&socket)?, socket))) {
                 all.lock().expect("not poisoned").push(asked.clone());
                 serve(&asked, socket);
             }
@@ -58,7 +58,7 @@ impl Web {
     }
 
     /// Returns the requests since the last call.
-    pub(super) fn take(&self) -> Vec<Asked> {
+    pub(super) fn take(&self) -> Vec<HttpRequest> {
         std::mem::take(&mut self.asked.lock().expect("not poisoned"))
     }
 }

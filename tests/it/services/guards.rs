@@ -18,7 +18,7 @@ const PORTS: [(&str, &str); 5] = [
 ];
 
 #[test]
-fn the_list_has_every_server_of_the_program() {
+fn the_port_list_covers_every_http_server() {
     let mut folders = vec![std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("crates")];
     let (mut servers, mut users) = (Vec::new(), 0);
     while let Some(folder) = folders.pop() {
@@ -34,7 +34,7 @@ fn the_list_has_every_server_of_the_program() {
 }
 
 #[test]
-fn no_port_answers_the_page_of_another_site() {
+fn every_port_rejects_cross_site_requests() {
     let node = Node::start("all", &[]);
     for (name, request) in PORTS {
         assert_eq!(node.status(name, request, &[]), 200, "{name}");

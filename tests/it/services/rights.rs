@@ -85,7 +85,7 @@ fn register(subject: &str, schema: &Value, references: &[&str]) -> String {
 }
 
 #[test]
-fn a_subject_has_the_rights_of_its_topic() {
+fn a_subject_uses_the_acls_of_its_topic() {
     const REGISTRY: &str = "schema-registry";
     let secured = Secured::with_ann();
     let record = |name: &str, field: &str| json!({ "type": "record", "name": name, "fields": [{ "name": "a", "type": field }] });
@@ -215,7 +215,7 @@ fn a_statement_needs_the_rights_on_its_topics() {
 }
 
 #[test]
-fn a_user_of_the_sql_server_alone_does_not_get_its_siblings() {
+fn a_sql_only_user_cannot_access_the_other_services() {
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("analysts"), "ann: ann-secret\n").expect("written");
     let secured = Secured::start(&[&format!("--override=sql.authentication.password.file={}", dir.path().join("analysts").display())]);

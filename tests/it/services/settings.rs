@@ -30,7 +30,7 @@ fn outcome(command: &mut Command, path: &str) -> Result<u16, String> {
 }
 
 #[test]
-fn a_login_is_never_dropped_in_silence() {
+fn authentication_settings_are_never_silently_ignored() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
     std::fs::write(dir.path().join("users"), "ann=secret\n").expect("written");
     const FILE: &str = "authentication.password.file=users";

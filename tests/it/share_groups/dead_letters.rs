@@ -115,7 +115,7 @@ fn uncopied(offset: usize, reason: &str) -> (Option<String>, String) {
 }
 
 #[test]
-fn rejected_released_abandoned_and_expired_records_get_letters() {
+fn rejected_released_abandoned_and_expired_records_are_dead_lettered() {
     let mut it = Fixture::new(5);
     it.run("kafka-configs", "--alter --broker-defaults --add-config errors.deadletterqueue.auto.create.topics.enable=true");
     it.set("share.delivery.count.limit", "2");
@@ -137,7 +137,7 @@ fn rejected_released_abandoned_and_expired_records_get_letters() {
 }
 
 #[test]
-fn copies_that_take_several_turns_are_complete_and_in_order() {
+fn copies_that_need_several_rounds_are_complete_and_in_order() {
     let mut it = Fixture::new(1);
     it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
     it.set(COPY, "true");
@@ -187,7 +187,7 @@ fn waiting_records_survive_a_kill_and_their_deletion() {
 }
 
 #[test]
-fn a_record_that_is_too_large_gets_a_letter_that_says_so() {
+fn an_oversized_record_gets_an_explanatory_dead_letter() {
     let mut it = Fixture::new(1);
     it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE, ("max.message.bytes", "1000")]);
     it.set(COPY, "true");
@@ -250,7 +250,7 @@ async fn the_verifiable_consumer_acknowledges_by_a_pattern() {
 }
 
 #[test]
-fn waiting_records_do_not_move_a_new_group_of_the_same_name() {
+fn pending_dead_letters_do_not_advance_a_recreated_group() {
     let mut it = Fixture::new(3);
     let reset = "--group g --reset-offsets --topic t --to-earliest --execute";
     it.run("kafka-share-groups", reset);
@@ -264,7 +264,7 @@ fn waiting_records_do_not_move_a_new_group_of_the_same_name() {
 }
 
 #[test]
-fn the_marker_of_a_transaction_gets_no_letter() {
+fn a_transaction_marker_is_not_dead_lettered() {
     let mut it = Fixture::new(1);
     it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
     let mut producer = Producer::new(&mut it.connection, "a-transaction", true);
@@ -275,7 +275,7 @@ fn the_marker_of_a_transaction_gets_no_letter() {
 }
 
 #[test]
-fn a_record_that_is_deleted_while_a_member_has_it_gets_a_letter() {
+fn a_record_deleted_while_acquired_is_dead_lettered() {
     let mut it = Fixture::new(2);
     it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
     let mut a = Member::join(&it.broker, "a");
@@ -290,7 +290,7 @@ fn a_record_that_is_deleted_while_a_member_has_it_gets_a_letter() {
 }
 
 #[test]
-fn a_session_that_outlives_its_group_does_not_move_a_new_one() {
+fn a_stale_session_does_not_advance_a_recreated_group() {
     let it = Fixture::new(3);
     let reset = "--group g --reset-offsets --topic t --to-earliest --execute";
     it.run("kafka-share-groups", reset);

@@ -7,7 +7,7 @@ use super::{files_below, root};
 /// The files that may name a path which only Linux has, and what happens without it. A folder stands for all in it.
 const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
     ("crates/base/resource-limits/src/limits.rs", "only the process's own limits count"),
-    ("crates/base/resource-limits/src/turns.rs", "there is no evidence against a job"),
+    ("crates/base/resource-limits/src/threads.rs", "there is no evidence against a job"),
     ("crates/base/resource-limits/src/watcher.rs", "the watcher does not start"),
     ("crates/connectors/file/src/sink.rs", "the test runs only on Linux"),
     ("crates/server/log/src/storage/fs/calls.rs", "the calling thread asks for the file's name"),
@@ -15,7 +15,7 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
     ("crates/server/log/src/storage/log/tests/files.rs", "only Linux counts the descriptors"),
     ("crates/server/node/src/metrics/scrape/node.rs", "the metrics are absent"),
     ("crates/server/node/src/node/missing_disk/mounts.rs", "the mounts are unknown, and only a hard link is evidence"),
-    ("crates/base/service/src/companion/child.rs", "only Linux takes these steps"),
+    ("crates/base/service/src/colocated/child.rs", "only Linux takes these steps"),
     ("crates/simulator", "it is built only for Linux"),
     ("crates/sql/topics/src/confinement.rs", "only time limits the temporary files of a query in the console"),
     ("crates/tools/commands/src/environment/volumes.rs", "it runs in the image"),

@@ -21,7 +21,7 @@ fn break_store(tiered: &Tiered) {
     std::fs::write(tiered.store(), "").expect("written");
 }
 
-fn mend_store(tiered: &Tiered) {
+fn repair_store(tiered: &Tiered) {
     std::fs::remove_file(tiered.store()).expect("removed");
     std::fs::rename(tiered.dir.path().join("away"), tiered.store()).expect("renamed");
 }
@@ -106,7 +106,7 @@ fn a_deletion_is_confirmed_only_when_the_store_knows_it() {
     break_store(&tiered);
     assert_eq!(tiered.delete_records("t", 15), ErrorCode::KafkaStorageError);
     assert_eq!(tiered.offset("t", EARLIEST), 15);
-    mend_store(&tiered);
+    repair_store(&tiered);
     wait_until("the leader has told the store", || stored_starts(&tiered) == [15]);
     tiered.tool("kafka-topics --delete --topic t");
     wait_until("the start has gone with its topic", || stored_starts(&tiered).is_empty());
@@ -137,7 +137,7 @@ fn an_unclean_leader_takes_the_deletions_that_it_has_missed_but_spares_its_own_r
 }
 
 #[test]
-fn a_leader_without_its_records_does_not_believe_a_list_that_has_lost_its_end() {
+fn an_empty_leader_distrusts_truncated_segment_metadata() {
     for is_store_down in [false, true] {
         let mut tiered = Tiered::start(1, &[ONE_LIST]);
         tiered.fill("other", "1");
@@ -157,7 +157,7 @@ fn a_leader_without_its_records_does_not_believe_a_list_that_has_lost_its_end() 
             assert!(refuses(&tiered, "empty") && refuses(&tiered, "short"));
             // After this clean shutdown, only the logs themselves still record the loss.
             stop(&mut tiered, 1);
-            mend_store(&tiered);
+            repair_store(&tiered);
         }
         tiered.start_node(1);
         for topic in ["empty", "short"] {
@@ -183,7 +183,7 @@ fn an_empty_leader_does_not_take_the_wrong_bucket_for_an_empty_one() {
 }
 
 #[test]
-fn a_second_restart_remembers_a_lost_end_until_the_log_is_whole() {
+fn a_lost_log_tail_is_remembered_across_restarts_until_recovered() {
     let mut tiered = Tiered::start(1, &[]);
     upload(&tiered, "t", &[]);
     stop(&mut tiered, 1);
@@ -192,7 +192,7 @@ fn a_second_restart_remembers_a_lost_end_until_the_log_is_whole() {
     tiered.start_node(1);
     assert!(refuses(&tiered, "t"));
     stop(&mut tiered, 1);
-    mend_store(&tiered);
+    repair_store(&tiered);
     tiered.start_node(1);
     assert_eq!(offsets(&tiered, "t"), (0, 30));
     tiered.assert_has("t", 0..30);
@@ -204,7 +204,7 @@ fn a_second_restart_remembers_a_lost_end_until_the_log_is_whole() {
 }
 
 #[test]
-fn a_lost_end_shows_after_a_kill_before_the_first_checkpoint() {
+fn a_lost_log_tail_is_detected_after_a_crash_before_the_first_checkpoint() {
     let mut tiered = Tiered::start(1, &[]);
     upload(&tiered, "t", &[]);
     tiered.take(1).kill();
@@ -249,7 +249,7 @@ fn the_only_replica_follows_the_store_when_its_disk_was_set_back() {
 }
 
 #[test]
-fn the_only_replica_leads_after_a_kill_although_the_store_or_the_list_is_down() {
+fn the_only_replica_leads_after_a_crash_without_store_or_segment_metadata() {
     let mut tiered = Tiered::start(2, &[ONE_LIST, "rlmm.config.remote.log.metadata.topic.replication.factor=1"]);
     tiered.fill("first", "1");
     let lister = tiered.partition("__remote_log_metadata").expect("it exists").leader_id as usize;
@@ -259,7 +259,7 @@ fn the_only_replica_leads_after_a_kill_although_the_store_or_the_list_is_down() 
     break_store(&tiered);
     tiered.start_node(other);
     tiered.produce("t", 35..36);
-    mend_store(&tiered);
+    repair_store(&tiered);
     stop(&mut tiered, lister);
     tiered.take(other).kill();
     tiered.start_node(other);
@@ -273,7 +273,7 @@ fn a_replica_that_is_elected_before_its_backfill_loses_nothing() {
 }
 
 #[test]
-fn a_replica_drains_although_the_consent_to_switch_off_was_removed_while_it_was_down() {
+fn a_replica_drains_even_if_the_disable_flag_was_removed_while_it_was_down() {
     elect_before_backfill(|tiered| {
         tiered.tool("kafka-configs --alter --topic t --delete-config remote.log.delete.on.disable,remote.storage.enable");
     });
@@ -388,7 +388,7 @@ fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_ba
 }
 
 #[test]
-fn a_follower_with_a_log_of_apache_kafka_backfills_although_the_consent_to_switch_off_was_removed() {
+fn a_follower_with_a_kafka_log_backfills_after_the_disable_flag_is_removed() {
     let mut tiered = Tiered::start(2, &[ALWAYS_SKIPS]);
     upload(&tiered, "t", &[]);
     reassign(&tiered, &[1, 2]);

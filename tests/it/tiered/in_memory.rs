@@ -99,7 +99,7 @@ impl Node {
     }
 
     /// Injects a fault into one operation on the objects whose keys contain `part`.
-    pub(super) fn disturb(&self, disturbed: Operation, part: &'static str, fault: Fault) {
+    pub(super) fn inject_fault(&self, disturbed: Operation, part: &'static str, fault: Fault) {
         self.store.set_faults(move |operation, key| (operation == disturbed && key.contains(part)).then_some(fault));
     }
 

@@ -41,7 +41,7 @@ fn readers_wait_at_a_lost_segment_until_the_store_answers() {
 }
 
 #[test]
-fn a_space_around_the_switch_does_not_lift_the_guard_against_switching_off() {
+fn whitespace_does_not_bypass_the_check_on_disabling_tiering() {
     let tiered = Tiered::start(1, &[]);
     tiered.fill("t", "1");
     let file = tiered.dir.path().join("padded.properties");

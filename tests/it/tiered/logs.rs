@@ -310,7 +310,7 @@ fn a_rebuild_that_fails_halfway_leaves_no_log_without_its_epochs() {
 }
 
 #[test]
-fn an_upload_is_of_verified_and_decided_records() {
+fn only_verified_and_stable_records_are_uploaded() {
     let (disks, _dirs, log) = Disks::filled(0);
     let sound = log.prepare_upload(3).expect("read").expect("closed");
     assert_eq!((&sound.epochs[..], &sound.leader_epoch_checkpoint[..]), (&[(1, 3)][..], &b"0\n2\n0 0\n1 3\n"[..]));
@@ -380,7 +380,7 @@ fn restoring_cut_records_keeps_the_remote_records_and_their_abort() {
 }
 
 #[test]
-fn switching_off_moves_the_start_for_good_also_across_a_restart() {
+fn disabling_tiering_advances_the_log_start_permanently() {
     for restarts in [false, true] {
         let (disks, mut dirs, _log) = Disks::filled(6);
         dirs.checkpoint_offsets();
@@ -416,7 +416,7 @@ fn kafka_17995_a_huge_retention_keeps_everything() {
 }
 
 #[test]
-fn a_downloaded_history_is_in_order_or_refused() {
+fn downloaded_leader_epochs_must_be_in_order() {
     let (_disks, _dirs, log) = Disks::filled(0);
     let sound = end_of(&log, 3);
     proptest!(|(text in "0\n[0-3]\n(-?[0-9] -?[0-9]\n){0,3}")| {

@@ -103,7 +103,7 @@ fn a_repartitioned_topic_is_rebuilt() {
 }
 
 #[test]
-fn an_empty_list_beside_an_empty_store_does_not_move_the_log_start() {
+fn empty_metadata_and_an_empty_store_do_not_move_the_log_start() {
     let tiered = unguarded();
     let (folder, aside) = (tiered.objects("t")[0].parent().expect("a folder").to_owned(), tiered.dir.path().join("aside"));
     std::fs::rename(&folder, &aside).expect("moved");

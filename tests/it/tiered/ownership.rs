@@ -19,7 +19,7 @@ fn with_store_of(other: &Tiered) -> Tiered {
 }
 
 /// Gives a cluster something to upload and to delete, and asserts that it leaves the store alone.
-fn assert_loses(loser: &Tiered, owner: &Tiered, reason: &str) {
+fn assert_fenced(loser: &Tiered, owner: &Tiered, reason: &str) {
     let objects = owner.objects("t");
     loser.delete_records("t", 20);
     loser.produce("t", 35..55);
@@ -29,22 +29,22 @@ fn assert_loses(loser: &Tiered, owner: &Tiered, reason: &str) {
 }
 
 #[test]
-fn a_second_cluster_loses_until_the_operator_gives_it_the_store() {
+fn a_second_cluster_is_fenced_until_the_operator_gives_it_the_store() {
     let first = Tiered::start(1, &[]);
     first.fill("t", "1");
     let mut second = with_store_of(&first);
     second.start_node(1);
     second.create("t", "1", &[]);
     second.produce("t", 0..35);
-    assert_loses(&second, &first, "belongs to another cluster");
+    assert_fenced(&second, &first, "belongs to another cluster");
     take_over(&second);
     second.await_offset("t", EARLIEST_LOCAL, 50);
-    assert_loses(&first, &first, "belongs to another cluster");
+    assert_fenced(&first, &first, "belongs to another cluster");
     first.assert_has("t", 20..55);
 }
 
 #[test]
-fn a_clone_loses_to_the_cluster_that_has_gone_on() {
+fn a_clone_is_fenced_by_the_original_that_kept_running() {
     let mut original = Tiered::start(1, &[]);
     original.fill("t", "1");
     original.take(1).terminate();
@@ -55,19 +55,19 @@ fn a_clone_loses_to_the_cluster_that_has_gone_on() {
     original.produce("t", 35..45);
     original.await_offset("t", EARLIEST_LOCAL, 40);
     clone.start_node(1);
-    assert_loses(&clone, &original, "such as a clone");
+    assert_fenced(&clone, &original, "such as a clone");
     original.produce("t", 45..55);
     original.await_offset("t", EARLIEST_LOCAL, 50);
     original.assert_has("t", 0..55);
 }
 
 #[tokio::test]
-async fn a_cluster_loses_to_its_restored_successor() {
+async fn a_cluster_is_fenced_by_its_restored_successor() {
     let old = Tiered::start(1, &[]);
     old.fill("t", "1");
     let storage = RemoteStorage::from_url(&old.store().display().to_string(), &BTreeMap::new()).expect("a directory");
     marker::hand_over(&storage, "successor").await.expect("written");
-    assert_loses(&old, &old, "belongs to cluster successor");
+    assert_fenced(&old, &old, "belongs to cluster successor");
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn a_broker_with_another_prefix_keeps_its_segments_and_uploads_none() {
 }
 
 #[test]
-fn an_object_that_has_vanished_is_uploaded_again_before_the_disks_let_go() {
+fn a_missing_object_is_uploaded_again_before_local_deletion() {
     let tiered = Tiered::start(2, &[]);
     tiered.create("t", "1:2", &["local.retention.bytes=-2"]);
     tiered.produce("t", 0..35);
@@ -164,7 +164,7 @@ fn leftovers_of_a_late_upload_are_swept() {
 }
 
 #[test]
-fn a_lost_key_costs_no_record_once_it_is_back() {
+fn no_record_is_lost_while_an_encryption_key_is_missing() {
     let file = |id: &str| {
         format!(
             "rsm.config.encryption.key.pairs.{id}.private.key.file={}/private.pem",
@@ -284,7 +284,7 @@ fn await_renewal(tiered: &Tiered) {
 }
 
 #[test]
-fn an_image_at_the_same_place_loses_to_an_original_that_was_only_idle() {
+fn a_disk_image_at_the_same_path_is_fenced_by_an_idle_original() {
     let mut tiered = Tiered::start(1, &[]);
     tiered.fill("t", "1");
     tiered.take(1).terminate();
@@ -300,7 +300,7 @@ fn an_image_at_the_same_place_loses_to_an_original_that_was_only_idle() {
     }
     copy_dir(&image, &tiered.data(1));
     tiered.start_node(1);
-    assert_loses(&tiered, &tiered, "such as a clone");
+    assert_fenced(&tiered, &tiered, "such as a clone");
 }
 
 #[test]
@@ -389,7 +389,7 @@ fn a_deletion_does_not_hide_that_another_cluster_has_continued_a_partition() {
 }
 
 #[test]
-fn a_takeover_does_not_guess_whose_deletion_a_lost_log_has() {
+fn a_takeover_does_not_guess_which_cluster_deleted_a_lost_logs_records() {
     let mut tiered = Tiered::start(1, &["remote.log.delete.delay.ms=3600000"]);
     tiered.fill("t", "1");
     start_old_copy(&mut tiered, |tiered| assert_eq!(tiered.delete_records("t", 25), ErrorCode::None));

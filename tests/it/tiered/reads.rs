@@ -23,8 +23,8 @@ use super::in_memory::Node;
 use crate::broker::transactions::Producer;
 
 /// So long that a fetch always returns its records, however loaded the machine is.
-const PATIENT: (&str, &str) = ("remote.fetch.max.wait.ms", "600000");
-const HASTY: (&str, &str) = ("remote.fetch.max.wait.ms", "20");
+const LONG_FETCH_WAIT: (&str, &str) = ("remote.fetch.max.wait.ms", "600000");
+const SHORT_FETCH_WAIT: (&str, &str) = ("remote.fetch.max.wait.ms", "20");
 /// A chunk size that is smaller than a batch.
 const SMALL_CHUNKS: (&str, &str) = ("rsm.config.chunk.size", "1024");
 const HANG: Fault = Fault::Delay(Duration::from_secs(3600));
@@ -78,7 +78,7 @@ fn assert_reads_stay(node: &Node, offload: impl FnOnce()) -> usize {
 
 #[test]
 fn kafka_17801_transactions_over_many_segments_and_both_tiers_read_as_on_disk() {
-    let node = Node::start(&[PATIENT, SMALL_CHUNKS]);
+    let node = Node::start(&[LONG_FETCH_WAIT, SMALL_CHUNKS]);
     node.create(1);
     let [mut a, mut b, mut c] = [(); 3].map(|()| node.connect());
     let (mut long, mut short) = (Producer::new(&mut a, "long", true), [Producer::new(&mut b, "b", true), Producer::new(&mut c, "c", true)]);
@@ -107,7 +107,7 @@ fn an_abort_stays_known_when_the_disk_has_lost_its_snapshots_and_indexes() {
 }
 
 #[test]
-fn the_marker_decides_where_the_manifest_is_the_plug_ins() {
+fn with_aiven_manifests_the_marker_decides_a_transactions_outcome() {
     for ends_in_commit in [false, true] {
         assert_outcome_survives(ends_in_commit, |tiered| {
             for path in tiered.objects("t").iter().filter(|path| path.extension().is_some_and(|it| it == "rsm-manifest")) {
@@ -178,7 +178,7 @@ fn an_empty_leader_ends_the_open_transactions_as_they_had_ended() {
 
 #[test]
 fn kafka_15388_gaps_from_former_compaction_read_as_on_disk() {
-    let node = Node::start(&[PATIENT, SMALL_CHUNKS, ("log.cleaner.backoff.ms", "50")]);
+    let node = Node::start(&[LONG_FETCH_WAIT, SMALL_CHUNKS, ("log.cleaner.backoff.ms", "50")]);
     node.create(1);
     let mut connection = node.connect();
     // Each segment loses its middle and its end, and one loses all.
@@ -194,7 +194,7 @@ fn kafka_15388_gaps_from_former_compaction_read_as_on_disk() {
 
 #[test]
 fn kafka_17995_a_huge_retention_keeps_every_record_readable() {
-    let node = Node::start(&[PATIENT]);
+    let node = Node::start(&[LONG_FETCH_WAIT]);
     node.create(1);
     node.produce(0, 0..35);
     node.alter(&format!("retention.ms={}", i64::MAX));
@@ -204,7 +204,7 @@ fn kafka_17995_a_huge_retention_keeps_every_record_readable() {
 #[test]
 fn times_out_of_order_and_in_the_future_are_found_as_on_disk() {
     const FUTURE_MS: i64 = 4_000_000_000_000;
-    let node = Node::start(&[PATIENT, SMALL_CHUNKS]);
+    let node = Node::start(&[LONG_FETCH_WAIT, SMALL_CHUNKS]);
     node.create(1);
     node.alter(&format!("message.timestamp.after.max.ms={0},segment.ms={0}", i64::MAX));
     let (mut connection, mut random) = (node.connect(), Random::new(3));
@@ -233,9 +233,9 @@ fn times_out_of_order_and_in_the_future_are_found_as_on_disk() {
 #[test]
 fn a_search_that_the_store_does_not_answer_fails_and_does_not_skip_to_the_disk() {
     let node = Node::filled(1, &[("remote.list.offsets.request.timeout.ms", "50")]);
-    node.disturb(Operation::Get, ".log", Fault::Fail(ErrorKind::Unavailable));
+    node.inject_fault(Operation::Get, ".log", Fault::Fail(ErrorKind::Unavailable));
     assert_eq!([0, MAX_TIMESTAMP].map(|time| node.list(0, time, 60_000)), [Err(ErrorCode::KafkaStorageError); 2]);
-    node.disturb(Operation::Get, ".log", HANG);
+    node.inject_fault(Operation::Get, ".log", HANG);
     assert_eq!([0, 50].map(|timeout_ms| node.list(0, 0, timeout_ms)), [Err(ErrorCode::RequestTimedOut); 2]);
 }
 
@@ -278,7 +278,7 @@ fn a_missing_short_or_damaged_object_stops_its_readers_until_it_is_back() {
 }
 
 #[test]
-fn a_hole_in_the_list_is_an_error_and_not_a_jump() {
+fn a_gap_in_the_segment_metadata_is_an_error_and_is_not_skipped() {
     let mut tiered = Tiered::start(1, &["remote.fetch.max.wait.ms=20"]);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..35);
@@ -305,7 +305,7 @@ fn a_hole_in_the_list_is_an_error_and_not_a_jump() {
 
 #[test]
 fn a_store_that_is_slower_than_the_wait_serves_each_object_once_to_all_readers() {
-    let (node, gets) = (Node::filled(1, &[HASTY]), Arc::new(Mutex::new(BTreeMap::<String, u32>::new())));
+    let (node, gets) = (Node::filled(1, &[SHORT_FETCH_WAIT]), Arc::new(Mutex::new(BTreeMap::<String, u32>::new())));
     let counted = Arc::clone(&gets);
     node.store.set_faults(move |operation, key| {
         (operation == Operation::Get && key.starts_with("t-")).then(|| {
@@ -340,15 +340,15 @@ fn fetch_all(offsets: &[i64], max_bytes: i32) -> FetchRequest {
 
 #[test]
 fn kafka_14915_one_request_reads_many_remote_partitions() {
-    let node = Node::filled(12, &[PATIENT]);
+    let node = Node::filled(12, &[LONG_FETCH_WAIT]);
     let response = node.connect().call(&fetch_all(&[0, 5, 10, 29].repeat(3), 50 << 20), 12);
     assert_eq!(response.responses[0].partitions.iter().map(|it| values(it).len()).collect::<Vec<_>>(), [10, 5, 10, 1].repeat(3));
 }
 
 #[test]
 fn records_from_the_disk_overtake_a_remote_read_only_twice() {
-    let node = Node::filled(2, &[PATIENT]);
-    node.disturb(Operation::Get, ".log", Fault::Delay(Duration::from_secs(1)));
+    let node = Node::filled(2, &[LONG_FETCH_WAIT]);
+    node.inject_fault(Operation::Get, ".log", Fault::Delay(Duration::from_secs(1)));
     let mut connection = node.connect();
     // A read that ends while the third response is made goes with the fourth.
     let mut responses = (0..4).map(|_| connection.call(&fetch_all(&[0, 30], 1 << 20), 12));
@@ -357,8 +357,8 @@ fn records_from_the_disk_overtake_a_remote_read_only_twice() {
 
 #[test]
 fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_none() {
-    let node = Node::filled(4, &[HASTY]);
-    node.disturb(Operation::Get, "/0/", HANG);
+    let node = Node::filled(4, &[SHORT_FETCH_WAIT]);
+    node.inject_fault(Operation::Get, "/0/", HANG);
     // Partition 1 stays at its offset on the disk, so it always has enough to fill the response.
     let (mut connection, mut offsets, mut session) = (node.connect(), [0, 30, 0, 0], (0, 0));
     wait_until("the remote partitions are read", || {
@@ -380,7 +380,7 @@ fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_n
 #[test]
 fn kafka_19763_consumers_that_do_not_read_their_sockets_stay_within_the_budget() {
     const MEMORY: &str = "ottla_remote_fetch_memory_bytes";
-    let node = Node::start(&[PATIENT]);
+    let node = Node::start(&[LONG_FETCH_WAIT]);
     let (mut connection, large) = (node.connect(), batch(&[&"x".repeat(100_000)]));
     connection.create_topic_with("t", 1, &[("segment.bytes", "12000000"), ("retention.ms", "-1")]);
     (0..125).for_each(|_| assert_eq!(connection.produce("t", 0, large.clone(), -1).error_code, 0));
@@ -402,8 +402,8 @@ fn kafka_19763_consumers_that_do_not_read_their_sockets_stay_within_the_budget()
 
 #[test]
 fn records_on_the_disk_do_not_wait_for_a_store_that_hangs() {
-    let node = Node::filled(2, &[PATIENT]);
-    node.disturb(Operation::Get, ".log", HANG);
+    let node = Node::filled(2, &[LONG_FETCH_WAIT]);
+    node.inject_fault(Operation::Get, ".log", HANG);
     let mut connection = node.connect();
     connection.send(&fetch_all(&[0, 35], 1 << 20), 12);
     wait_until("the read hangs", || node.metric("kafka_log_remote_remotestoragethreadpool_remotelogreadertaskqueuesize") == 1.0);
@@ -418,7 +418,7 @@ fn records_on_the_disk_do_not_wait_for_a_store_that_hangs() {
 #[test]
 fn the_quota_holds_only_remote_reads_back() {
     let quota =
-        [HASTY, ("remote.log.manager.fetch.max.bytes.per.second", "1"), ("remote.log.manager.fetch.quota.window.size.seconds", "100")];
+        [SHORT_FETCH_WAIT, ("remote.log.manager.fetch.max.bytes.per.second", "1"), ("remote.log.manager.fetch.quota.window.size.seconds", "100")];
     let node = Node::filled(1, &quota);
     let mut connection = node.connect();
     assert_eq!(outcome(&mut connection, 0).expect("records").len(), 10);
@@ -430,7 +430,7 @@ fn the_quota_holds_only_remote_reads_back() {
 
 #[test]
 fn kafka_16073_a_reader_at_the_moving_local_start_is_never_out_of_range() {
-    let node = Node::filled(1, &[PATIENT]);
+    let node = Node::filled(1, &[LONG_FETCH_WAIT]);
     let mut connection = node.connect();
     for first in (30..130).step_by(10) {
         node.produce(0, first + 5..first + 15);

@@ -118,7 +118,7 @@ fn kafka_15241_a_replica_follows_an_unclean_leader_from_below_its_local_start() 
 }
 
 #[test]
-fn an_empty_replica_that_is_elected_continues_after_the_store() {
+fn an_elected_empty_replica_resumes_at_the_remote_end_offset() {
     let mut tiered = Tiered::start(3, &[]);
     tiered.create("t", "1:2", &["unclean.leader.election.enable=true"]);
     tiered.fill("other", "3");
@@ -165,7 +165,7 @@ fn the_only_replica_waits_for_the_store_after_it_has_lost_its_log() {
 }
 
 #[test]
-fn the_only_replica_continues_after_the_store_when_the_list_is_lost_too() {
+fn the_only_replica_resumes_at_the_remote_end_without_segment_metadata() {
     let mut tiered = Tiered::start(1, &["rlmm.config.remote.log.metadata.topic.num.partitions=1", "remote.log.sweep.interval.ms=1"]);
     tiered.fill("t", "1");
     stop(&mut tiered, 1);

@@ -32,7 +32,7 @@ fn produce(broker: &mut Connection, numbers: Range<i64>) {
 }
 
 #[test]
-fn kafka_17062_failed_uploads_cost_no_record_and_refused_deletions_no_upload() {
+fn kafka_17062_failed_uploads_lose_nothing_and_failed_deletes_block_no_upload() {
     let store = Memory::named("failing");
     let (_dir, data) = data_dir();
     let dirs = ("log.dirs", data.to_str().expect("text"));

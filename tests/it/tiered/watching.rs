@@ -41,7 +41,7 @@ fn uploads_that_fail_show_with_their_cause_until_they_go_on() {
     let healthy = row(&node);
     assert!(healthy["summary"].as_str().is_some_and(|it| it.starts_with("5 records of 1 partition not uploaded yet")), "{healthy}");
 
-    node.disturb(Operation::Put, ".log", Fault::Fail(ErrorKind::Denied));
+    node.inject_fault(Operation::Put, ".log", Fault::Fail(ErrorKind::Denied));
     node.produce(0, 35..55);
     wait_until("two segments wait", || of_topic(&node, "copylagsegments") == 2.0 && of_topic(&node, "copyerrors_total") > 0.0);
     assert_eq!(of_topic(&node, "copylagbytes"), 2.0 * segment_bytes);
@@ -72,7 +72,7 @@ fn an_unreadable_object_is_a_problem_until_its_records_are_given_up() {
 fn a_backup_that_fails_shows_with_its_age() {
     let node = Node::filled(1, &[("remote.backup.enable", "true"), ("remote.backup.interval.ms", "100")]);
     wait_until("the backup has an age", || row(&node)["summary"].as_str().is_some_and(|it| it.contains("the backup is")));
-    node.disturb(Operation::Put, "backup", Fault::Fail(ErrorKind::Denied));
+    node.inject_fault(Operation::Put, "backup", Fault::Fail(ErrorKind::Denied));
     node.connect().create_topic("new", 1);
     eventually("a finding", || finding(&row(&node), "backupBehind"));
     wait_until("the backup ages", || node.metric("ottla_backup_age_seconds") > 10.0 * node.metric("ottla_backup_interval_seconds"));
@@ -94,7 +94,7 @@ fn a_broker_that_refuses_a_tiered_partition_is_a_problem() {
 fn a_copy_counts_the_bytes_in_the_bucket_and_waits_for_a_slow_one() {
     let node = Node::filled(1, &[("remote.fetch.max.wait.ms", "50")]);
     node.connect().create_topic_with("small", 1, &[("retention.bytes", "20000"), ("retention.ms", "-1")]);
-    node.disturb(Operation::Get, ".log", Fault::Delay(Duration::from_millis(200)));
+    node.inject_fault(Operation::Get, ".log", Fault::Delay(Duration::from_millis(200)));
     let (_, text) = node.run("ottla copy t small --dry-run");
     assert!(text.contains("retention.bytes=20000 will delete"), "{text}");
     node.tool("ottla copy t whole --yes");
@@ -104,7 +104,7 @@ fn a_copy_counts_the_bytes_in_the_bucket_and_waits_for_a_slow_one() {
 #[test]
 fn the_browsers_get_a_remote_partition_that_is_asked_together_with_a_local_one() {
     let node = Node::filled(2, &[("remote.fetch.max.wait.ms", "600000")]);
-    node.disturb(Operation::Get, ".log", Fault::Delay(Duration::from_millis(200)));
+    node.inject_fault(Operation::Get, ".log", Fault::Delay(Duration::from_millis(200)));
     let config = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", node.broker.address()).build().expect("valid");
     let wanted = [(0, 5), (1, 32)].map(|(partition, offset)| Peek { partition, offset, max_bytes: 5000 });
     let peeked = tokio::runtime::Runtime::new().expect("a runtime").block_on(async {

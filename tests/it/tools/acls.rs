@@ -92,7 +92,7 @@ async fn calls(broker: &FakeBroker, lines: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn acls_come_and_go() {
+async fn acls_are_added_and_removed() {
     let broker = broker().await;
     let topic = "ResourcePattern(resourceType=TOPIC, name=t, patternType=LITERAL)";
     let read = "(principal=User:a, host=*, operation=READ, permissionType=ALLOW)";
@@ -222,7 +222,7 @@ User:alice may READ TOPIC orders-eu from 192.0.2.1
 }
 
 #[tokio::test]
-async fn the_commands_of_an_explanation_give_the_right() {
+async fn the_suggested_commands_grant_the_permission() {
     let broker = broker().await;
     calls(&broker, &["--add --deny-principal User:* --deny-principal User:a --operation Read --topic t --resource-pattern-type prefixed"])
         .await;
@@ -241,7 +241,7 @@ async fn the_commands_of_an_explanation_give_the_right() {
 }
 
 #[tokio::test]
-async fn a_question_must_be_complete() {
+async fn an_incomplete_access_query_is_rejected() {
     let broker = broker().await;
     for (line, expected) in [
         ("--explain --topic t", "--explain needs a --principal"),

@@ -63,7 +63,7 @@ async fn mistakes_are_one_line_and_a_pointer_to_the_help() {
 }
 
 #[tokio::test]
-async fn old_tutorials_lead_on() {
+async fn obsolete_flags_get_a_hint() {
     let old = call("kafka-topics --list --zookeeper localhost:2181").transcript().await;
     assert!(old.contains("replace --zookeeper with --bootstrap-server localhost:9092\n"), "{old}");
     let renamed = call("kafka-console-producer --broker-list localhost:1 --topic t --max-block-ms 300").transcript().await;
@@ -76,7 +76,7 @@ async fn old_tutorials_lead_on() {
 }
 
 #[tokio::test]
-async fn a_mistake_in_a_command_of_ottla_is_2() {
+async fn an_ottla_usage_error_exits_with_2() {
     assert_eq!(
         call("ottla topics --lst").transcript().await,
         "$ ottla topics --lst\n! ottla topics: unknown option --lst; did you mean --list?\n\
@@ -111,7 +111,7 @@ async fn the_version_begins_with_kafkas() {
 }
 
 #[tokio::test]
-async fn with_the_switch_streams_and_codes_are_kafkas() {
+async fn compat_mode_uses_kafkas_output_streams_and_exit_codes() {
     let compat = |line: &str| call(line).variable("KAFKA_CLI_COMPAT", "4.3").transcript();
     let help = compat("kafka-topics --list --help").await;
     assert!(help.ends_with("exit code 1\n") && help.contains("\n! Usage: kafka-topics"), "{help}");
@@ -145,7 +145,7 @@ async fn with_the_switch_streams_and_codes_are_kafkas() {
 }
 
 #[tokio::test]
-async fn expressions_are_judged_without_a_cluster() {
+async fn expressions_are_validated_without_a_cluster() {
     let line = "kafka-consumer-groups --validate-regex";
     assert_eq!(
         call(line).argument("orders-.*").transcript().await,
@@ -158,7 +158,7 @@ async fn expressions_are_judged_without_a_cluster() {
 }
 
 #[tokio::test]
-async fn links_are_named_as_the_tools_and_are_the_tools() {
+async fn links_run_the_tool_of_their_name() {
     let dir = tempfile::tempdir().expect("a directory");
     let bin = dir.path().join("bin");
     for _ in 0..2 {

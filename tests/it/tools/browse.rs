@@ -12,7 +12,7 @@ use test_support::programs::{self};
 
 use super::screen::{CLEAR, DOWN, ESC, Screen, UP, is_normal, text};
 use super::{at, done, produce, refused};
-use crate::client::proxy::{Mood, Proxy};
+use crate::client::proxy::{ProxyMode, Proxy};
 
 /// 2026-01-01T00:00:00Z.
 const NEW_YEAR: i64 = 1_767_225_600_000;
@@ -49,7 +49,7 @@ fn sorted_lines(text: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn from_the_topics_to_one_record() {
+async fn navigates_from_the_topic_list_to_a_record() {
     let broker = Broker::start();
     orders(&broker, 50).await;
     broker.connect().create_topic("audit", 1);
@@ -206,7 +206,7 @@ async fn it_only_reads_and_recovers_from_an_outage() {
     broker.connect().create_topic("orders", 1);
     produce(&broker, "orders", "before\n").await;
     done(at(&broker, "kafka-consumer-groups|--group|g|--topic|orders|--reset-offsets|--to-earliest|--execute")).await;
-    proxy.turn(Mood::Record);
+    proxy.turn(ProxyMode::Record);
     let line = format!("ottla browse --bootstrap-server {}", proxy.address);
     let mut misspelt = Screen::start(call(&line).argument("order"));
     assert_eq!(misspelt.ends().await, Some(1));
@@ -215,9 +215,9 @@ async fn it_only_reads_and_recovers_from_an_outage() {
     let screen = Screen::start(call(&line));
     screen.shows(&[" orders 1 1 "]).await.keys("\t").shows(&[" g Empty 1 "]).await.keys("\t/ord\r").selects("before").await;
     screen.keys("f").shows(&["Following"]).await;
-    proxy.turn(Mood::Close);
+    proxy.turn(ProxyMode::Close);
     screen.shows(&["trying again", "before"]).await.keys("?").shows(&["jump to a time"]).await.keys("?");
-    proxy.turn(Mood::Record);
+    proxy.turn(ProxyMode::Record);
     screen.lacks("trying again").await;
 
     use ApiKey::*;
@@ -245,7 +245,7 @@ async fn a_topic_that_was_created_again_does_not_continue_the_old_one() {
 }
 
 #[tokio::test]
-async fn figures_that_stand_still_are_reported_before_the_call_has_failed() {
+async fn stale_numbers_are_flagged_before_the_request_fails() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     let screen = Screen::start(at(&broker, "ottla browse|--timeout|600000"));
@@ -268,7 +268,7 @@ async fn a_lost_broker_does_not_hide_other_trouble() {
 }
 
 #[tokio::test]
-async fn a_partition_that_leaves_the_lag_is_no_progress() {
+async fn a_partition_dropped_from_the_lag_does_not_count_as_progress() {
     let broker = Broker::start();
     for (topic, lines) in [("a", "1\n2\n3\n4\n5\n"), ("b", "1\n")] {
         broker.connect().create_topic(topic, 1);
@@ -292,7 +292,7 @@ async fn a_jump_keeps_the_order_of_equal_times() {
 }
 
 #[tokio::test]
-async fn a_forbidden_topic_is_a_line_until_it_is_allowed() {
+async fn a_denied_topic_shows_an_error_until_it_is_allowed() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let broker = Broker::start_with(&["--ephemeral", "--override", authorizer, "--override", "allow.everyone.if.no.acl.found=true"]);
     broker.connect().create_topic("t", 1);

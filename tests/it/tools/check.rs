@@ -63,7 +63,7 @@ pub(super) fn positions(log: &[u8]) -> Vec<usize> {
 }
 
 #[tokio::test]
-async fn a_whole_directory_is_left_alone_and_nothing_is_wrong_with_it() {
+async fn an_intact_directory_passes_and_is_not_modified() {
     let (_dir, data) = stopped();
     let before = contents(&data);
     let (said, is_well) = check(&data, "").await;
@@ -89,7 +89,7 @@ async fn nothing_is_wrong_with_a_log_whose_beginning_was_deleted() {
 }
 
 #[tokio::test]
-async fn what_a_broker_had_still_to_delete_is_no_finding() {
+async fn files_pending_deletion_are_not_reported() {
     let (_dir, data) = stopped();
     let left = data.join("t-0/00000000000000000000.log.deleted");
     fs::write(&left, b"old").expect("written");
@@ -130,7 +130,7 @@ async fn a_flipped_bit_is_found_with_its_place_and_what_a_repair_would_lose() {
 }
 
 #[tokio::test]
-async fn what_can_be_made_anew_is_repaired_without_loss() {
+async fn derived_files_are_rebuilt_without_loss() {
     let (_dir, data) = stopped();
     let file = |name: &str| data.join("t-0").join(name);
     let log = fs::read(file("00000000000000000000.log")).expect("readable");
@@ -246,7 +246,7 @@ async fn a_partition_in_two_directories_is_found() {
 }
 
 #[tokio::test]
-async fn logs_are_held_against_the_metadata() {
+async fn logs_are_checked_against_the_metadata() {
     let (_dir, data) = stopped();
     let copy = |name: &str| {
         fs::create_dir(data.join(name)).expect("created");

@@ -74,7 +74,7 @@ async fn the_replicas_of_several_nodes_are_compared() {
 }
 
 #[tokio::test]
-async fn what_the_nodes_settle_by_themselves_is_a_note() {
+async fn self_healing_differences_are_only_notes() {
     let nodes = Nodes::new();
     let log = nodes.data(2).join("t-0/00000000000000000000.log");
     let end = positions(&fs::read(&log).expect("readable"))[9];

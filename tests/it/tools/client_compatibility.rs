@@ -5,7 +5,7 @@ use test_support::broker::Broker;
 use super::session;
 
 #[tokio::test]
-async fn what_clients_do_works_or_is_named() {
+async fn each_client_operation_passes_or_is_reported() {
     let broker = Broker::start();
     let lines = [
         "kafka-client-compatibility --topic a --num-cluster-nodes 1",

@@ -55,7 +55,7 @@ async fn a_subscription_is_made_shown_changed_and_deleted() {
 }
 
 #[tokio::test]
-async fn slips_and_missing_subscriptions_are_told() {
+async fn typos_and_missing_subscriptions_are_reported() {
     let broker = Broker::start();
     assert_eq!(
         session(
@@ -98,7 +98,7 @@ async fn slips_and_missing_subscriptions_are_told() {
 }
 
 #[tokio::test]
-async fn in_compat_mode_errors_are_results_and_missing_ones_are_none() {
+async fn compat_mode_handles_errors_and_missing_subscriptions_like_kafka() {
     let broker = Broker::start();
     let run = async |line: &str| {
         let line = format!("kafka-client-metrics --bootstrap-server {} {line}", broker.address);

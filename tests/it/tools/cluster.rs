@@ -29,7 +29,7 @@ async fn brokers_and_controllers_are_listed() {
 }
 
 #[tokio::test]
-async fn a_broker_that_is_not_there_cannot_be_forgotten() {
+async fn an_unknown_broker_cannot_be_unregistered() {
     let broker = Broker::start();
     assert_eq!(
         session(

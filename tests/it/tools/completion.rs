@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::Stdio;
 
-use ottla::common::inert;
+use ottla::common::escape;
 use ottla::tools::internal::words_in_each_shell;
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -270,7 +270,7 @@ fn each_shell_has_its_own_quotes_and_variables() {
 proptest! {
     #[test]
     fn quoted_words_are_read_back(words in prop::collection::vec("[ -~äß]{0,8}", 1..6)) {
-        let line = words.iter().map(|word| inert::shell_word(word)).collect::<Vec<_>>().join(" ");
+        let line = words.iter().map(|word| escape::shell_word(word)).collect::<Vec<_>>().join(" ");
         for read in &words_in_each_shell(&line, &BTreeMap::new())[..3] {
             prop_assert_eq!(read, &words);
         }

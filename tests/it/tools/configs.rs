@@ -218,7 +218,7 @@ async fn quotas_and_credentials_belong_to_users() {
 }
 
 #[tokio::test]
-async fn a_file_is_read_as_people_save_it_but_in_compat_mode_as_java_does() {
+async fn config_files_are_read_leniently_except_in_compat_mode() {
     let broker = Broker::start();
     session(&broker, &["kafka-topics --create --topic t"]).await;
     let directory = tempfile::tempdir().expect("a directory");
@@ -281,7 +281,7 @@ async fn compat_mode_has_kafkas_messages_and_no_passwords() {
 }
 
 #[tokio::test]
-async fn the_shells_are_told_what_a_line_can_go_on_with() {
+async fn shell_completion_suggests_the_next_argument() {
     let cache = tempfile::tempdir().expect("a directory");
     let names = async |kind: &str, line: &str| {
         let call = call(&format!("ottla complete {kind}")).argument(line).variable("XDG_CACHE_HOME", cache.path().to_str().expect("UTF-8"));

@@ -193,7 +193,7 @@ async fn filters_choose_and_a_template_prints() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_said_and_nothing_is_created() {
+async fn read_errors_are_reported_and_nothing_is_created() {
     let broker = broker_with("orders", 1, &[]);
     assert_eq!(
         session(

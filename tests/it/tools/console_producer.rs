@@ -159,7 +159,7 @@ async fn json_records_arrive_as_they_are_written() {
 }
 
 #[tokio::test]
-async fn json_is_read_as_people_save_it() {
+async fn json_files_are_read_leniently() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     let utf16: Vec<u8> = "\u{feff}{\"value\":\"é\"}\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -187,7 +187,7 @@ async fn json_is_read_as_people_save_it() {
 }
 
 #[tokio::test]
-async fn a_copy_of_a_topic_is_whole_or_not_begun() {
+async fn a_topic_copy_completes_or_does_not_start() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("three", 3);

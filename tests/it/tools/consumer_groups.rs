@@ -89,7 +89,7 @@ async fn offsets_are_set_shown_and_deleted() {
 }
 
 #[tokio::test]
-async fn mistakes_at_work_are_failures() {
+async fn runtime_errors_fail_the_command() {
     let broker = Broker::start();
     assert_eq!(
         session(
@@ -196,7 +196,7 @@ async fn a_group_that_committed_nothing_has_no_lag_of_0() {
 }
 
 #[tokio::test]
-async fn a_saved_file_is_read_as_what_it_is_or_refused() {
+async fn a_saved_offsets_file_is_parsed_correctly_or_rejected() {
     let broker = Broker::start();
     session(&broker, &["kafka-topics --create --topic t --partitions 2"]).await;
     let file = tempfile::NamedTempFile::new().expect("a file");

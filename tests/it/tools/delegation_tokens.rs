@@ -13,7 +13,7 @@ use super::session;
 use crate::client::fake_broker::{Action, Bound, metadata, metadata_for};
 
 #[tokio::test]
-async fn strangers_get_no_token() {
+async fn unauthenticated_clients_get_no_token() {
     let broker = Broker::start();
     let refused = "! kafka-delegation-tokens: Delegation Token requests are not allowed on PLAINTEXT/1-way SSL channels and on delegation token \
                    authenticated channels; set up authentication in the --command-config file\nexit code 1\n";

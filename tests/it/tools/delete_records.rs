@@ -6,7 +6,7 @@ use test_support::call::call;
 use super::{produce, session};
 
 #[tokio::test]
-async fn records_go_by_file_and_by_flags() {
+async fn records_are_deleted_by_file_and_by_flags() {
     let broker = Broker::start();
     session(&broker, &["kafka-topics --create --topic t"]).await;
     produce(&broker, "t", "1\n2\n3\n4\n").await;

@@ -25,7 +25,7 @@ use test_support::records::batch;
 
 use crate::broker::transactions::Producer;
 use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
-use crate::client::proxy::{Mood, Proxy, Recorded};
+use crate::client::proxy::{ProxyMode, Proxy, Recorded};
 use crate::client::share_consumer::begin_at_the_start;
 use crate::streams;
 
@@ -132,7 +132,7 @@ async fn run(broker: &FakeBroker, line: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_name_goes_before_a_pattern() {
+async fn an_exact_name_takes_precedence_over_a_pattern() {
     let broker = broker().await;
     assert_eq!(run(&broker, "kafka-topics --delete --topic a.b").await, "");
     let deleted: Vec<_> = broker
@@ -314,7 +314,7 @@ async fn no_tools_dry_run_sends_a_change() {
     let (_, quorum) = run("kafka-metadata-quorum describe --status").await;
     let voter = quorum.split_once("\"directoryId\": \"").expect("a voter").1[..22].to_owned();
 
-    proxy.turn(Mood::Record);
+    proxy.turn(ProxyMode::Record);
     for change in CHANGES {
         let line = change.replace("TOPICS", &topics).replace("PLAN", &plan).replace("CONTROLLER", &controller).replace("DIRECTORY", &voter);
         let (is_done, output) = run(&format!("{line} --dry-run")).await;

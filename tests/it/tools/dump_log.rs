@@ -27,7 +27,7 @@ fn recorded() -> Vec<(String, String, bool)> {
 }
 
 #[tokio::test]
-async fn whole_outputs_are_apaches() {
+async fn output_matches_apache_kafka() {
     let calls = recorded();
     assert!(calls.len() > 50, "{} calls", calls.len());
     for (arguments, expected, ended_well) in calls {
@@ -50,7 +50,7 @@ async fn whole_outputs_are_apaches() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_file_is_said_and_is_the_exit_code() {
+async fn file_errors_are_reported_and_set_the_exit_code() {
     let files = golden().join("files");
     let transcript = |arguments: &'static str| {
         let files = files.clone();

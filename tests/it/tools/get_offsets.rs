@@ -48,7 +48,7 @@ async fn offsets_are_chosen_by_place_time_and_partition() {
 }
 
 #[tokio::test]
-async fn what_does_not_exist_is_said_and_the_rest_is_shown() {
+async fn missing_items_are_reported_and_the_rest_is_shown() {
     let broker = Broker::start();
     assert_eq!(
         session(

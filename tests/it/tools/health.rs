@@ -13,7 +13,7 @@ use test_support::records::batch_of;
 
 use super::done;
 use crate::broker::transactions::Producer;
-use crate::client::proxy::{Mood, Proxy};
+use crate::client::proxy::{ProxyMode, Proxy};
 
 async fn health(options: &str) -> String {
     call(&format!("ottla health {options}")).transcript().await
@@ -95,7 +95,7 @@ async fn a_silent_address_is_a_problem_and_mistakes_are_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn producers_are_listed_only_where_a_transaction_is_open() {
     let (proxy, broker) = Proxy::with_broker(&[]).await;
-    proxy.turn(Mood::Record);
+    proxy.turn(ProxyMode::Record);
     let requests = async || {
         assert_has(&health(&format!("-b {} --wait 30s", proxy.address)).await, &["none hangs"]);
         proxy.take_requests().iter().filter(|request| request.api_key == Api::DescribeProducers.code()).count()

@@ -11,7 +11,7 @@ use test_support::wait::wait_until_async;
 use super::screen::Screen;
 use super::terminal::on_terminal;
 use super::{at, done, produce};
-use crate::client::proxy::{Mood, Proxy};
+use crate::client::proxy::{ProxyMode, Proxy};
 
 async fn admin(broker: &Broker) -> Admin {
     Admin::connect(&ClientConfig::with_servers(ClientKind::Admin, &broker.address.to_string()).expect("valid")).await.expect("connects")
@@ -66,7 +66,7 @@ async fn deleted_records_are_reported_and_a_pipe_keeps_kafkas_lag() {
 }
 
 #[tokio::test]
-async fn markers_and_aborted_records_are_no_lag_and_an_open_transaction_is_named() {
+async fn lag_excludes_markers_and_aborts_and_reports_open_transactions() {
     let (broker, admin) = behind().await;
     let servers = broker.address.to_string();
     write_transaction(&servers, "committed", "t", "x", Some(true)).await;
@@ -170,7 +170,7 @@ async fn requests_are_batched_and_a_pipe_causes_no_fetch() {
     for number in 0..200 {
         commit(&admin, &format!("g{number}"), "t", number).await;
     }
-    proxy.turn(Mood::Record);
+    proxy.turn(ProxyMode::Record);
     let lines = done(call(&format!("ottla lag --max-age 1d -b {}", proxy.address))).await;
     assert_eq!(lines.matches(" behind\n").count(), 200, "{lines}");
     let requests: Vec<i16> = proxy.take_requests().iter().map(|request| request.api_key).collect();

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-use crate::client::proxy::{Mood, Proxy};
+use crate::client::proxy::{ProxyMode, Proxy};
 
 #[tokio::test]
-async fn an_outage_is_told_once_on_standard_error_and_so_is_its_end() {
+async fn an_outage_and_its_end_are_each_reported_once_on_stderr() {
     let (proxy, _broker) = Proxy::with_broker(&[]).await;
     let servers = proxy.address.to_string();
     let line = format!("producer-perf-test --bootstrap-server {servers} --topic t --record-size 1 --num-records 1000000 --throughput 20");
@@ -26,8 +26,8 @@ async fn an_outage_is_told_once_on_standard_error_and_so_is_its_end() {
     output.next_line().await.expect("text").expect("records were delivered");
     for _ in 0..2 {
         for (mood, expected) in [
-            (Mood::Close, format!("ottla producer-perf-test: lost {servers}: closes every connection at once; trying again")),
-            (Mood::Forward, format!("ottla producer-perf-test: {servers} is back")),
+            (ProxyMode::Close, format!("ottla producer-perf-test: lost {servers}: closes every connection at once; trying again")),
+            (ProxyMode::Forward, format!("ottla producer-perf-test: {servers} is back")),
         ] {
             proxy.turn(mood);
             let notice = tokio::time::timeout(Duration::from_secs(60), notices.next_line()).await.expect("it says something");

@@ -66,7 +66,7 @@ mod share_groups;
 mod short;
 mod stopping;
 mod storage;
-mod strangers;
+mod wrong_servers;
 mod streams_application_reset;
 mod streams_groups;
 mod terminal;

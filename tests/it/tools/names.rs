@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Stdio;
 
-use ottla::common::inert;
+use ottla::common::escape;
 use test_support::broker::{Broker, command};
 use test_support::call::{Call, call};
 use test_support::records::batch;
@@ -14,7 +14,7 @@ use crate::client::share_consumer::begin_at_the_start;
 
 /// Sets the title, clears the screen, hides, colours (C1) and reverses text, and forges lines.
 const HOSTILE: &str = "h\x1b]0;title\x07\x1b[2J\x1b[8m\u{9b}31m\u{202e}\rover\nforged";
-const OBEYED: [&str; 7] = ["\x1b]", "\x07", "\x1b[2J", "\x1b[8m", "\u{9b}", "\u{202e}", "\rover"];
+const CONTROL_CODES: [&str; 7] = ["\x1b]", "\x07", "\x1b[2J", "\x1b[8m", "\u{9b}", "\u{202e}", "\rover"];
 
 /// Calls that show the hostile name, for which `NAME` stands. `BROKER` is the option with the
 /// address, and `DATA` the data directory.
@@ -72,7 +72,7 @@ fn with_name(line: &str, name: &str) -> Call {
 
 /// Returns what is wrong with the way in which a terminal got the hostile name.
 fn faults(line: &str, shown: &str, is_one_line: bool) -> Option<String> {
-    let obeyed = OBEYED.iter().chain(is_one_line.then_some(&"\nforged")).find(|code| shown.contains(**code));
+    let obeyed = CONTROL_CODES.iter().chain(is_one_line.then_some(&"\nforged")).find(|code| shown.contains(**code));
     match obeyed {
         Some(code) => Some(format!("{line}: the terminal got {code:?} in {shown:?}")),
         None => (!shown.contains("]0;title")).then(|| format!("{line}: the name is missing in {shown:?}")),
@@ -85,7 +85,7 @@ pub(super) fn tools() -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn no_terminal_obeys_a_name_or_a_record() {
+async fn names_and_records_cannot_inject_terminal_escapes() {
     let data = tempfile::tempdir().expect("a directory");
     let data = data.path().display().to_string();
     let overrides = ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"];
@@ -210,14 +210,14 @@ async fn an_export_has_no_formula_and_reads_back() {
 }
 
 #[test]
-fn a_suggested_command_gives_a_shell_the_name() {
+fn suggested_commands_quote_names_for_the_shell() {
     for shell in super::completion::installed(&["bash", "zsh", "fish"]) {
         // Fish refuses the quotes that control characters need.
         let hostile = (shell != "fish").then_some(HOSTILE);
         for name in
             ["a b", "$(echo x)", "`echo x`", "it's", r"\'; echo x; '", r"a\\b\", "=ls", "*", "~", "", "{a,b}"].into_iter().chain(hostile)
         {
-            let output = std::process::Command::new(shell).arg("-c").arg(format!("printf '<%s>' {}", inert::shell_word(name))).output();
+            let output = std::process::Command::new(shell).arg("-c").arg(format!("printf '<%s>' {}", escape::shell_word(name))).output();
             assert_eq!(String::from_utf8_lossy(&output.expect("runs").stdout), format!("<{name}>"), "{shell}");
         }
     }

@@ -16,7 +16,7 @@ fn assert_fits(text: &str, columns: usize) {
 }
 
 #[tokio::test]
-async fn names_that_differ_never_read_the_same() {
+async fn shortened_names_stay_distinct() {
     let broker = Broker::start();
     let to = format!("--bootstrap-server {} --quiet", broker.address);
     let topics = ["west", "east"].map(|region| format!("com.example.payments.eu-{region}-1.settlements.v12"));
@@ -146,7 +146,7 @@ async fn the_long_overview_has_every_command_once() {
 }
 
 #[tokio::test]
-async fn a_word_from_elsewhere_gets_a_hint() {
+async fn a_command_from_another_tool_gets_a_hint() {
     for (line, hint) in [
         ("kafka-console-producer --from-beginning", "unknown option --from-beginning; it is an option of kafka-console-consumer\n"),
         ("kafka-console-producer --from-begining", "; --from-beginning is an option of kafka-console-consumer\n"),

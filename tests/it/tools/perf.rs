@@ -113,7 +113,7 @@ async fn payloads_come_from_a_file_as_kafka_draws_them() {
 }
 
 #[tokio::test]
-async fn a_warm_up_has_a_summary_of_its_own_and_json_an_object_each() {
+async fn a_warm_up_adds_a_summary_in_text_and_json() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     let line = "kafka-producer-perf-test --topic t --num-records 100 --record-size 10 --warmup-records 40 --throughput -1";
@@ -258,7 +258,7 @@ async fn a_consumer_that_waits_in_vain_says_so() {
 }
 
 #[tokio::test]
-async fn a_record_takes_so_long_from_end_to_end() {
+async fn end_to_end_latency_is_measured() {
     let broker = Broker::start();
     let line = "kafka-e2e-latency --topic t --num-records 5 --producer-acks all --record-size 3 --num-headers 2 --record-header-key-size 2 --record-header-size -1";
     let created = "Topic \"t\" does not exist. Will create topic with 1 partition(s) and replication factor = 1\n";

@@ -17,7 +17,7 @@ async fn run(home: &Path, broker: &Broker, line: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_cluster_has_a_name() {
+async fn a_profile_selects_a_cluster_by_name() {
     let home = tempfile::tempdir().expect("a directory");
     let (home, broker) = (home.path(), Broker::start());
     broker.connect().create_topic("t", 1);
@@ -114,7 +114,7 @@ fn at_home(home: &Path, line: &str) -> Call {
 }
 
 #[tokio::test]
-async fn the_command_line_wins_and_a_login_stays_at_its_address() {
+async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
     let home = tempfile::tempdir().expect("a directory");
     let (home, prod, test) = (home.path(), Broker::start(), Broker::start());
     prod.connect().create_topic("of-prod", 1);
@@ -208,7 +208,7 @@ async fn a_guard_holds_however_the_address_is_given() {
 }
 
 #[tokio::test]
-async fn the_default_id_of_the_image_does_not_join_two_clusters() {
+async fn clusters_with_the_images_default_id_are_not_confused() {
     let home = tempfile::tempdir().expect("a directory");
     let home = home.path();
     let mut brokers = Vec::new();

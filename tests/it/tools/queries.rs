@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use ottla::common::inert;
+use ottla::common::escape;
 use ottla::protocol::batch::{RecordHeader, TimestampType};
-use ottla_record_tools::query::{Excess, Query};
+use ottla_record_tools::query::{AbortReason, Query};
 use ottla_record_tools::readable::{self, Kind, Layout};
 use ottla_record_tools::to_print::{AS_BYTES, ToPrint};
 use proptest::prelude::*;
@@ -28,7 +28,7 @@ fn record(value: &str) -> ToPrint<'_> {
 }
 
 /// Returns the filter's outputs, separated by spaces, followed by its error messages.
-fn outputs(filter: &str, record: &ToPrint<'_>) -> Result<String, Excess> {
+fn outputs(filter: &str, record: &ToPrint<'_>) -> Result<String, AbortReason> {
     let mut query = Query::selection(filter).unwrap_or_else(|error| panic!("{filter}: {error}"));
     let texts = query.select(record, false)?.into_iter().map(|text| String::from_utf8(text).expect("JSON is text"));
     Ok(texts.chain(query.notices("!").into_iter().filter(|notice| notice.contains("skipped"))).collect::<Vec<_>>().join(" "))
@@ -97,19 +97,19 @@ fn a_mistake_in_a_filter_is_named_with_its_place() {
 }
 
 #[test]
-fn no_filter_or_value_takes_the_stack_the_memory_or_forever() {
+fn filters_are_limited_in_stack_memory_and_time() {
     for (filter, excess) in [
-        ("def f: f; try f catch 1", Excess::Steps),
-        ("last(range(1e18))", Excess::Steps),
-        ("def f: 1 + f; f", Excess::Stack),
-        (&format!("{}1", "-".repeat(16_000)), Excess::Stack),
-        ("\"x\" * 1000000000000", Excess::Memory),
-        ("\"x\" | last(repeat(1) as $_ | recurse(. + .))", Excess::Memory),
-        ("\"x\" * 1000000 | repeat(.)", Excess::Memory),
-        ("3 | last(recurse(. * .))", Excess::Memory),
-        ("reduce range(100) as $i (\"x\" * 10000; [., .]) | tojson", Excess::Memory),
-        ("last(recurse([.]))", Excess::Depth),
-        ("{} | last(recurse(.a = .))", Excess::Depth),
+        ("def f: f; try f catch 1", AbortReason::Steps),
+        ("last(range(1e18))", AbortReason::Steps),
+        ("def f: 1 + f; f", AbortReason::Stack),
+        (&format!("{}1", "-".repeat(16_000)), AbortReason::Stack),
+        ("\"x\" * 1000000000000", AbortReason::Memory),
+        ("\"x\" | last(repeat(1) as $_ | recurse(. + .))", AbortReason::Memory),
+        ("\"x\" * 1000000 | repeat(.)", AbortReason::Memory),
+        ("3 | last(recurse(. * .))", AbortReason::Memory),
+        ("reduce range(100) as $i (\"x\" * 10000; [., .]) | tojson", AbortReason::Memory),
+        ("last(recurse([.]))", AbortReason::Depth),
+        ("{} | last(recurse(.a = .))", AbortReason::Depth),
     ] {
         assert_eq!(outputs(filter, &record("1")), Err(excess), "{filter:.40}");
     }
@@ -119,7 +119,7 @@ fn no_filter_or_value_takes_the_stack_the_memory_or_forever() {
     assert!(shown(nested(200_000).as_bytes(), Layout::Indented).len() < 410_000);
     let mut query = Query::condition("true").expect("a filter");
     query.interrupt_by(Arc::new(AtomicBool::new(true)));
-    assert_eq!(query.test(&record("1")), Err(Excess::Interrupted));
+    assert_eq!(query.test(&record("1")), Err(AbortReason::Interrupted));
 }
 
 fn json() -> impl Strategy<Value = String> {
@@ -153,7 +153,7 @@ fn filter() -> impl Strategy<Value = String> {
 fn shown(bytes: &[u8], layout: Layout) -> String {
     let mut all = String::new();
     readable::pieces(bytes, layout, &mut |kind, text| {
-        assert!(!text.contains(inert::is_obeyed) || (layout == Layout::Indented && matches!(kind, Kind::Break | Kind::Tab)), "{text:?}");
+        assert!(!text.contains(escape::is_terminal_control) || (layout == Layout::Indented && matches!(kind, Kind::Break | Kind::Tab)), "{text:?}");
         all.push_str(text);
     });
     all
@@ -191,7 +191,7 @@ proptest! {
     }
 
     #[test]
-    fn no_piece_has_a_control_character(bytes: Vec<u8>, text in "[a\n\t\r\u{1b}\u{7f}\u{9b}\u{202e}]{0,6}") {
+    fn rendered_text_has_no_control_characters(bytes: Vec<u8>, text in "[a\n\t\r\u{1b}\u{7f}\u{9b}\u{202e}]{0,6}") {
         for bytes in [bytes, format!("[\"{text}\"]").into_bytes(), text.into_bytes()] {
             shown(&bytes, Layout::OneLine);
             shown(&bytes, Layout::Indented);

@@ -93,7 +93,7 @@ async fn the_server_properties_let_a_certificate_in() {
 }
 
 #[tokio::test]
-async fn overrides_bring_another_authority_and_other_listeners() {
+async fn overrides_can_set_another_ca_and_other_listeners() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path().display();
     succeeds(&format!("ottla certificates {dir}")).await;

@@ -96,7 +96,7 @@ async fn every_example_does_the_same_in_both_forms() {
 }
 
 #[tokio::test]
-async fn topics_are_named_and_never_matched() {
+async fn topic_arguments_are_literal_names_and_not_patterns() {
     let broker = Broker::start();
     assert_eq!(says(&broker, "topics create a-b list -p 2 -- -x").await, "Created topic a-b.\nCreated topic list.\nCreated topic -x.\n");
     for verb in ["delete", "describe", "alter -p 3"] {
@@ -115,7 +115,7 @@ async fn topics_are_named_and_never_matched() {
 }
 
 #[tokio::test]
-async fn mistakes_are_told_in_the_form_that_was_typed() {
+async fn errors_use_the_command_syntax_that_was_typed() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     for (line, words) in [
@@ -151,7 +151,7 @@ async fn mistakes_are_told_in_the_form_that_was_typed() {
 }
 
 #[tokio::test]
-async fn a_line_that_worked_does_what_it_did() {
+async fn existing_command_lines_keep_their_behavior() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     for compat in ["", "4.3"] {
@@ -285,7 +285,7 @@ async fn removing_a_right_keeps_a_denial() {
 }
 
 #[tokio::test]
-async fn a_guard_holds_for_every_verb_that_changes() {
+async fn profile_restrictions_apply_to_every_mutating_command() {
     let (broker, home) = (Broker::start_with(&AUTHORIZER), tempfile::tempdir().expect("a directory"));
     broker.connect().create_topic("t", 1);
     says(&broker, "groups reset g -t t --to-latest --execute").await;

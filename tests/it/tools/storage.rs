@@ -26,7 +26,7 @@ fn without_ids(text: &str) -> String {
 }
 
 #[tokio::test]
-async fn whole_outputs_and_refusals_are_apaches() {
+async fn output_and_errors_match_apache_kafka() {
     let recording = fs::read_to_string(golden().join("sessions")).expect("a recording");
     let mut calls: Vec<(&str, String)> = Vec::new();
     for line in recording.split_inclusive('\n') {
@@ -131,7 +131,7 @@ async fn a_node_with_static_voters_serves_after_its_format() {
 }
 
 #[tokio::test]
-async fn commands_are_found_by_what_they_nearly_are() {
+async fn a_misspelt_subcommand_gets_a_suggestion() {
     assert_eq!(
         call("ottla storage inof").transcript().await,
         "$ ottla storage inof\n! ottla storage: invalid choice: 'inof'; did you mean 'info'?\n\

@@ -6,7 +6,7 @@ use test_support::records::batch;
 use super::session;
 
 #[tokio::test]
-async fn offsets_go_back_and_internal_topics_go() {
+async fn offsets_are_reset_and_internal_topics_deleted() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("in", 1);

@@ -19,7 +19,7 @@ fn broker(rules: &[&str]) -> Broker {
 }
 
 #[tokio::test]
-async fn names_and_partitions_are_held_against_their_rules() {
+async fn names_and_partition_counts_are_checked_against_the_policy() {
     let broker = broker(&["name.pattern=team-[a-z]{1,9}", "max.partitions=3", "exempt.pattern=free"]);
     let topics = |words: &str| at(&broker, &format!("kafka-topics|{words}"));
     refused(topics("--create|--topic|my-team-a"), "topic.policy.name.pattern=team-[a-z]{1,9}").await;
@@ -69,7 +69,7 @@ async fn no_request_deletes_or_empties_a_protected_topic() {
 }
 
 #[tokio::test]
-async fn a_rule_that_cannot_be_meant_stops_the_start() {
+async fn a_nonsensical_rule_fails_startup() {
     for (rule, words) in [
         ("max.partitions=0", "above 0"),
         ("protected.pattern=orders,payments", "one regular expression"),
@@ -115,7 +115,7 @@ fn with_provider(storage: &str) -> std::process::Command {
 }
 
 #[tokio::test]
-async fn a_default_behind_a_lost_reference_deletes_nothing() {
+async fn a_default_with_an_unresolvable_reference_deletes_nothing() {
     let (_keep, dir) = data_dir();
     let data = format!("--data={}", dir.display());
     let broker = Broker::start_command(with_provider(&data).env("KEEP", "31536000000").env("KEEP_BY", "compact"));
@@ -131,7 +131,7 @@ async fn a_default_behind_a_lost_reference_deletes_nothing() {
 }
 
 #[tokio::test]
-async fn a_start_applies_every_default_that_it_can_and_names_each_other_once() {
+async fn startup_applies_usable_defaults_and_reports_the_others_once() {
     let (_keep, dir) = data_dir();
     let data = format!("--data={}", dir.display());
     let broker = Broker::start_command(with_provider(&data).envs([("KEEP", "-1"), ("KEEP_BY", "compact"), ("KEEP_LOST", "99")]));

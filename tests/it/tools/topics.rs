@@ -45,7 +45,7 @@ async fn the_tutorial_works_as_typed() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_done_is_said_and_the_rest_is_done() {
+async fn partial_failures_are_reported_and_the_rest_succeeds() {
     let broker = Broker::start();
     assert_eq!(
         session(
@@ -124,7 +124,7 @@ async fn json_is_one_document() {
 }
 
 #[tokio::test]
-async fn the_shells_are_told_the_names_of_the_cluster_and_remember_them() {
+async fn shell_completion_fetches_and_caches_topic_names() {
     let broker = Broker::start();
     let cache = tempfile::tempdir().expect("a directory");
     session(&broker, &["kafka-topics --create --topic one --topic two"]).await;

@@ -14,7 +14,7 @@ async fn events(broker: &Broker, lines: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_is_told() {
+async fn the_producer_reports_acknowledged_records() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     let lines = [
@@ -45,7 +45,7 @@ async fn what_was_acknowledged_is_told() {
 }
 
 #[tokio::test]
-async fn a_member_of_a_group_tells_its_life() {
+async fn the_consumer_reports_its_lifecycle_events() {
     let broker = Broker::start_with(&["--ephemeral", "--override", "group.initial.rebalance.delay.ms=0"]);
     broker.connect().create_topic("t", 1);
     let fill = "kafka-verifiable-producer --topic t --max-messages 3";
@@ -97,7 +97,7 @@ async fn a_member_of_a_share_group_tells_what_it_acknowledges() {
 }
 
 #[tokio::test]
-async fn the_file_goes_before_acks_only_in_the_compatible_mode() {
+async fn the_config_file_overrides_acks_only_in_compat_mode() {
     let (broker, file) = (Broker::start(), tempfile::NamedTempFile::new().expect("a file"));
     broker.connect().create_topic("t", 1);
     std::fs::write(file.path(), "acks=0").expect("written");

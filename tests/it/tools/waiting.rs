@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use super::session;
 use crate::client::fake_broker::closed_port;
-use crate::client::proxy::{Mood, Proxy};
+use crate::client::proxy::{ProxyMode, Proxy};
 
 /// The tools that connect to no cluster.
 const OFFLINE: [&str; 6] = ["dump-log", "metadata-shell", "run-class", "server-start", "server-stop", "storage"];
@@ -74,7 +74,7 @@ async fn waiting(mut call: Call) -> Child {
 }
 
 /// Returns the call with a short limit, by the flag that its tool has for that.
-fn impatient(line: &str, address: &str) -> Call {
+fn with_short_timeout(line: &str, address: &str) -> Call {
     let flag = if line.starts_with("console-producer") { "--max-block-ms" } else { "--timeout" };
     call(&format!("kafka-{} --bootstrap-server {address} {flag} 300", line.replace(" --timeout 60000", "")))
 }
@@ -84,7 +84,7 @@ async fn every_tool_has_a_timeout() {
     let address = format!("127.0.0.1:{}", closed_port().await);
     for tool in tools().await {
         let said = match CALLS.iter().find(|line| line.starts_with(&format!("{tool} "))) {
-            Some(line) => impatient(line, &address).transcript().await,
+            Some(line) => with_short_timeout(line, &address).transcript().await,
             None => {
                 assert!(OFFLINE.contains(&tool.as_str()), "{tool} needs a line in CALLS");
                 let said = call(&format!("kafka-{tool} --timeout 300 --help")).transcript().await;
@@ -120,13 +120,13 @@ async fn every_tool_waits_behind_a_port_that_closes_connections() {
     let address = proxy.address;
     let sent = call(&format!("kafka-console-producer --bootstrap-server {address} --topic t")).input(b"1\n").output().await;
     assert!(sent.status.success(), "{sent:?}");
-    proxy.turn(Mood::Close);
+    proxy.turn(ProxyMode::Close);
     let mut starting = JoinSet::new();
     for line in CALLS {
         starting.spawn(async move { (line, waiting(call(&format!("kafka-{line} --bootstrap-server {address}"))).await) });
     }
     let children = starting.join_all().await;
-    proxy.turn(Mood::Forward);
+    proxy.turn(ProxyMode::Forward);
     for (line, mut child) in children {
         // These run until they are stopped, and print their first line when they are connected.
         if line.starts_with("verifiable-") {
@@ -148,7 +148,7 @@ async fn a_job_that_starts_before_the_broker_makes_its_topic() {
 }
 
 #[tokio::test]
-async fn with_the_switch_a_timeout_has_kafkas_lines_and_codes() {
+async fn in_compat_mode_a_timeout_has_kafkas_output_and_exit_codes() {
     const TIMEOUT: &str = "org.apache.kafka.common.errors.TimeoutException: Timed out waiting for a node assignment. Call:";
     let address = format!("127.0.0.1:{}", closed_port().await);
     let failed = "\nError: Executing consumer group command failed due to";
@@ -168,13 +168,13 @@ async fn with_the_switch_a_timeout_has_kafkas_lines_and_codes() {
         ("groups --list", "Error while executing groups command : null\n".to_owned(), 1),
         ("console-producer --topic t", String::new(), 0),
     ] {
-        let output = impatient(line, &address).variable("KAFKA_CLI_COMPAT", "4.3").input(b"1\n").output().await;
+        let output = with_short_timeout(line, &address).variable("KAFKA_CLI_COMPAT", "4.3").input(b"1\n").output().await;
         assert_eq!((String::from_utf8_lossy(&output.stdout).into_owned(), output.status.code()), (printed, Some(code)), "{line}");
     }
 }
 
 #[tokio::test]
-async fn with_the_switch_reading_creates_a_topic_and_an_illegal_name_is_not_a_failure() {
+async fn in_compat_mode_reading_creates_a_topic_and_an_illegal_name_does_not_fail() {
     let broker = Broker::start();
     let read = |topic: &str| {
         let line = format!("kafka-console-consumer --bootstrap-server {} --topic {topic} --timeout-ms 2000", broker.address);

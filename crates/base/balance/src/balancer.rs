@@ -11,31 +11,31 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::band::Gate;
-use crate::clearing::{Clearing, Place};
+use crate::band::Threshold;
+use crate::pending_deletes::{PendingDeletes, VolumeKey};
 use crate::cluster::{Cluster, Name, Partition};
 use crate::layout::{Layout, Scope};
-use crate::moving::{self, Obstacle, Seats, Stage};
+use crate::moving::{self, Blocker, MoveSlots, MoveStage};
 use crate::planner::{self, Move, Plan};
-use crate::reasons::{Cause, Hindrance, Measure, Reason, Trouble};
-use crate::rest::Rest;
+use crate::reasons::{Cause, PlanProblem, Measure, Reason, ProblemKind};
+use crate::converged::ConvergedState;
 use crate::rules::{Mode, Rules, Timers};
 
 /// The minimum time between two load-balancing moves of the same partition.
-const MOVES_EVERY: Duration = Duration::from_secs(6 * 3600);
+const MOVE_COOLDOWN: Duration = Duration::from_secs(6 * 3600);
 /// A move that makes no progress for this long is reported as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(600);
 /// How long to wait for a requested change to appear in the metadata.
-const PATIENCE: Duration = Duration::from_secs(30);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for which a partition is left alone after its move has failed.
 const BACKOFF: Duration = Duration::from_secs(60);
 /// How long planned moves wait for disk space or for a replica to catch up, while nothing else
 /// moves. A broker deletes a replica's files a minute after it has left.
-const BLOCKED_FOR: Duration = Duration::from_secs(120);
+const BLOCKED_TIMEOUT: Duration = Duration::from_secs(120);
 /// A running plan is recomputed after this time, or when the brokers change.
-const PLAN_LIFE: Duration = Duration::from_secs(300);
+const PLAN_TTL: Duration = Duration::from_secs(300);
 /// A plan none of whose moves can start is recomputed after this time.
-const BLOCKED_PLAN_LIFE: Duration = Duration::from_secs(10);
+const BLOCKED_PLAN_TTL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub enum Event {
@@ -53,7 +53,7 @@ pub enum Event {
         needs: u64,
     },
     /// A problem cannot be fixed. Reported once while it lasts.
-    Hindered(Hindrance),
+    Hindered(PlanProblem),
 }
 
 /// The requests to send and the events to report after one balancer iteration.
@@ -69,13 +69,13 @@ pub struct Round {
     pub elect: Vec<Name>,
     pub events: Vec<Event>,
     /// Whether reassignments by others are in progress, which may rely on the throttle rates.
-    pub do_others_move: bool,
+    pub has_other_moves: bool,
 }
 
 #[derive(Debug)]
-struct Running {
+struct RunningMove {
     one: Move,
-    stage: Stage,
+    stage: MoveStage,
     /// When the move entered its stage or, while copying, last made progress.
     since: Duration,
     /// The bytes copied so far to each destination.
@@ -87,21 +87,21 @@ struct Running {
     cancelled: Option<Cause>,
 }
 
-impl Running {
-    fn new(one: Move, now: Duration) -> Running {
+impl RunningMove {
+    fn new(one: Move, now: Duration) -> RunningMove {
         let copied = vec![0; one.copies.len()];
-        Running { one, stage: Stage::Copying, since: now, copied, least_lag: u64::MAX, is_stalled: false, was_seen: false, cancelled: None }
+        RunningMove { one, stage: MoveStage::Copying, since: now, copied, least_lag: u64::MAX, is_stalled: false, was_seen: false, cancelled: None }
     }
 
     /// Returns whether an operator seems to have cancelled the move. Stale metadata looks the same.
     fn seems_cancelled(&self) -> bool {
-        self.was_seen && self.cancelled.is_none() && self.stage == Stage::Astray(Cause::Changed)
+        self.was_seen && self.cancelled.is_none() && self.stage == MoveStage::Missing(Cause::Changed)
     }
 }
 
 /// The inputs whose change invalidates a plan: the replica losses due for repair, why balancing is
 /// paused, and for each broker why it is excluded and whether it has a full volume.
-type Basis = (BTreeSet<Reason>, Option<Cause>, Vec<(i32, Option<Cause>, bool)>);
+type PlanInputs = (BTreeSet<Reason>, Option<Cause>, Vec<(i32, Option<Cause>, bool)>);
 
 #[derive(Debug, Default)]
 pub struct Balancer {
@@ -113,25 +113,25 @@ pub struct Balancer {
     due_at: BTreeMap<Reason, Duration>,
     skewed_since: BTreeMap<Measure, Duration>,
     /// The metrics that the current plan balances.
-    evening: BTreeSet<Measure>,
+    balancing: BTreeSet<Measure>,
     /// The current plan's inputs, and when it was made.
-    basis: Option<(Basis, Duration)>,
-    rest: Option<Rest>,
-    clearing: Clearing,
-    undeleted: BTreeMap<Place, u64>,
+    basis: Option<(PlanInputs, Duration)>,
+    rest: Option<ConvergedState>,
+    clearing: PendingDeletes,
+    undeleted: BTreeMap<VolumeKey, u64>,
     queue: Vec<Move>,
     blocked_since: Option<Duration>,
-    running: BTreeMap<Name, Running>,
+    running: BTreeMap<Name, RunningMove>,
     /// The final replicas of just-ended moves, and until when differing metadata counts as stale.
     ended: BTreeMap<Name, (Vec<i32>, Duration)>,
-    resting_until: BTreeMap<Name, Duration>,
+    cooldown_until: BTreeMap<Name, Duration>,
     /// The running brokers that had no replica in the last round.
     empty: BTreeSet<i32>,
     /// Partitions whose move failed: when the backoff ends, and whether it was a repair.
-    barred_until: BTreeMap<Name, (Duration, bool)>,
+    backoff_until: BTreeMap<Name, (Duration, bool)>,
     refusing: BTreeSet<(Name, i32)>,
     /// The problems that the plans cannot fix.
-    hindrances: Vec<Hindrance>,
+    problems: Vec<PlanProblem>,
 }
 
 impl Balancer {
@@ -150,7 +150,7 @@ impl Balancer {
         balancer.adopt(now, cluster);
         let mut scope = balancer.scope(now, cluster);
         // Traffic comes from a short sample, so it keeps the higher skew threshold.
-        scope.gates.extend([Measure::Bytes, Measure::Replicas].map(|measure| (measure, if resumes { Gate::Open } else { Gate::Near })));
+        scope.gates.extend([Measure::Bytes, Measure::Replicas].map(|measure| (measure, if resumes { Threshold::Active } else { Threshold::Low })));
         let mut plan = planner::plan(cluster, &scope);
         balancer.queue.clone_from(&plan.moves);
         plan.moves.splice(..0, balancer.running.values().map(|it| it.one.clone()));
@@ -164,11 +164,11 @@ impl Balancer {
         (self.rules, self.basis, self.rest, self.blocked_since) = (rules, None, None, None);
         self.queue.clear();
         if matches!(rules.mode, Mode::Off | Mode::Heal) {
-            self.evening.clear();
+            self.balancing.clear();
             self.skewed_since.clear();
         }
         if rules.mode == Mode::Off {
-            self.hindrances.clear();
+            self.problems.clear();
         }
     }
 
@@ -193,8 +193,8 @@ impl Balancer {
         self.due_at.iter().map(|(loss, at)| (*loss, *at))
     }
 
-    pub fn hindrances(&self) -> &[Hindrance] {
-        &self.hindrances
+    pub fn problems(&self) -> &[PlanProblem] {
+        &self.problems
     }
 
     pub fn is_stalled(&self, name: &Name) -> bool {
@@ -215,24 +215,24 @@ impl Balancer {
     pub fn refused(&mut self, now: Duration, name: &Name) {
         if let Some(running) = self.running.remove(name) {
             self.refusing.extend(running.one.copies.iter().map(|copy| (name.clone(), copy.broker)));
-            self.bar(now, &running.one);
+            self.back_off(now, &running.one);
         }
     }
 
     /// Backs off after a failed move, or the next plan could repeat it and fail the same way.
-    fn bar(&mut self, now: Duration, one: &Move) {
-        self.barred_until.insert(one.name.clone(), (now + BACKOFF, one.reason.is_healing()));
+    fn back_off(&mut self, now: Duration, one: &Move) {
+        self.backoff_until.insert(one.name.clone(), (now + BACKOFF, one.reason.is_healing()));
     }
 
     /// Notes that a move of the last round was not sent. The next round plans again.
     pub fn withdraw(&mut self, name: &Name) {
         self.running.remove(name);
-        self.resting_until.remove(name);
+        self.cooldown_until.remove(name);
         self.basis = None;
     }
 
     /// Resets the timers after the cluster was unreachable, as a broker may have been back.
-    pub fn lose_sight(&mut self) {
+    pub fn reset_timers(&mut self) {
         self.due_at.clear();
         self.skewed_since.clear();
     }
@@ -254,9 +254,9 @@ impl Balancer {
         // A new broker must get its share of all partitions, also of those that have just moved.
         let was_empty = std::mem::replace(&mut self.empty, cluster.empty_brokers());
         let has_newcomer = !self.empty.is_subset(&was_empty);
-        self.resting_until.retain(|_, until| *until > now && !has_newcomer);
+        self.cooldown_until.retain(|_, until| *until > now && !has_newcomer);
         let is_whole = |it: &Partition| it.replicas.iter().all(|id| cluster.loss(it, *id).is_none());
-        self.barred_until.retain(|name, (until, has_healed)| {
+        self.backoff_until.retain(|name, (until, has_healed)| {
             *until > now && (*has_healed || cluster.find(name).is_some_and(|at| is_whole(&cluster.partitions[at])))
         });
         self.adopt(now, cluster);
@@ -264,11 +264,11 @@ impl Balancer {
         self.follow(now, cluster, !has_too_many_down, &mut round);
         let scope = self.scope(now, cluster);
         let mut layout = Layout::new(cluster, &scope);
-        round.do_others_move = layout.do_others_move;
+        round.has_other_moves = layout.has_other_moves;
         if let Some(timers) = self.timers.filter(|_| self.rules.mode != Mode::Off) {
             self.replan(now, &layout, scope, timers, &mut round);
         }
-        if self.rules.acts() && !self.running.values().any(Running::seems_cancelled) {
+        if self.rules.acts() && !self.running.values().any(RunningMove::seems_cancelled) {
             self.begin(now, &mut layout, &mut round);
         }
         round
@@ -285,10 +285,10 @@ impl Balancer {
             disk_limit: self.rules.disk_limit,
             due: self.due_at.iter().filter(|(_, at)| **at <= now).map(|(loss, _)| *loss).collect(),
             own: self.running.keys().chain(unsettled).cloned().collect(),
-            resting: self.resting_until.keys().cloned().collect(),
+            cooling_down: self.cooldown_until.keys().cloned().collect(),
             refusing: self.refusing.clone(),
-            barred: self.barred_until.keys().cloned().collect(),
-            relieving: self.queue.iter().filter_map(|it| if let Reason::VolumeFull(id) = it.reason { Some(id) } else { None }).collect(),
+            barred: self.backoff_until.keys().cloned().collect(),
+            freeing_space: self.queue.iter().filter_map(|it| if let Reason::VolumeFull(id) = it.reason { Some(id) } else { None }).collect(),
             undeleted: self.undeleted.clone(),
             ..if self.rules.mode == Mode::Heal { Scope::default() } else { Scope::of_skew() }
         }
@@ -298,14 +298,14 @@ impl Balancer {
         for (at, one) in moving::marked(cluster) {
             self.running.entry(one.name.clone()).or_insert_with(|| {
                 self.clearing.note(now, cluster, at, &one, self.rules.disk_limit);
-                Running::new(one, now)
+                RunningMove::new(one, now)
             });
         }
     }
 
     /// Updates the progress of each running move.
     fn follow(&mut self, now: Duration, cluster: &Cluster, may_act: bool, round: &mut Round) {
-        let (mut stalled, heals) = (Vec::new(), self.running.values().any(|it| it.stage == Stage::Copying && it.one.reason.is_healing()));
+        let (mut stalled, heals) = (Vec::new(), self.running.values().any(|it| it.stage == MoveStage::Copying && it.one.reason.is_healing()));
         for (name, mut it) in std::mem::take(&mut self.running) {
             let Some(at) = cluster.find(&name) else {
                 round.events.push(Event::GivenUp(it.one, Cause::Deleted));
@@ -317,33 +317,33 @@ impl Balancer {
             }
             let (waited, mut ended) = (now.saturating_sub(it.since), None);
             match stage {
-                Stage::Done => {
-                    self.ended.insert(name, (it.one.to.clone(), now + PATIENCE));
+                MoveStage::Done => {
+                    self.ended.insert(name, (it.one.to.clone(), now + METADATA_TIMEOUT));
                     round.events.push(Event::Done(it.one));
                     continue;
                 }
-                Stage::Electing if waited > PATIENCE => ended = Some(Cause::NotElected),
-                Stage::Electing => round.elect.extend(may_act.then(|| name.clone())),
-                Stage::Astray(cause) => {
+                MoveStage::Electing if waited > METADATA_TIMEOUT => ended = Some(Cause::NotElected),
+                MoveStage::Electing => round.elect.extend(may_act.then(|| name.clone())),
+                MoveStage::Missing(cause) => {
                     // The controller lists reassignments, so another target cannot be stale.
                     let is_back = it.cancelled.is_some() && partition.replicas.len() == it.one.from.len();
                     // A broker may be late with a move between its directories.
                     let is_certain = cluster.is_current && partition.replicas != it.one.to;
                     ended =
-                        (waited > PATIENCE || is_back || is_certain || partition.target.is_some()).then(|| it.cancelled.unwrap_or(cause));
+                        (waited > METADATA_TIMEOUT || is_back || is_certain || partition.target.is_some()).then(|| it.cancelled.unwrap_or(cause));
                 }
-                Stage::Copying => {
+                MoveStage::Copying => {
                     it.was_seen = true;
-                    let cause = moving::should_cancel(cluster, at, &it.one).or_else(|| self.gives_way(now, cluster, at, &it.one, heals));
+                    let cause = moving::should_cancel(cluster, at, &it.one).or_else(|| self.yields_to_repair(now, cluster, at, &it.one, heals));
                     if let Some(cause) = cause.filter(|_| may_act && moving::may_cancel(cluster, partition)) {
                         it.cancelled = Some(cause);
                         round.cancel.push(name.clone());
                     } else if partition.target.is_none() {
                         // A move between directories ends sooner without its throttle.
-                        ended = self.gives_way(now, cluster, at, &it.one, false);
+                        ended = self.yields_to_repair(now, cluster, at, &it.one, false);
                     }
                     if may_act && matches!(cause, Some(Cause::Full(_))) {
-                        let ways_back = moving::ways_back(cluster, at, &it.one);
+                        let ways_back = moving::source_dirs(cluster, at, &it.one);
                         it.cancelled = it.cancelled.or(cause.filter(|_| !ways_back.is_empty()));
                         round.take_back.extend(ways_back);
                     }
@@ -369,7 +369,7 @@ impl Balancer {
 
     /// Returns why a move must yield to the repair of lost replicas: it shares their throttle, or
     /// its own partition keeps a lost replica. `heals` means that repairs are running.
-    fn gives_way(&self, now: Duration, cluster: &Cluster, at: usize, one: &Move, heals: bool) -> Option<Cause> {
+    fn yields_to_repair(&self, now: Duration, cluster: &Cluster, at: usize, one: &Move, heals: bool) -> Option<Cause> {
         let partition = &cluster.partitions[at];
         let is_due = |id: &i32| cluster.loss(partition, *id).is_some_and(|loss| self.due_at.get(&loss).is_some_and(|at| *at <= now));
         let is_in_the_way = (heals && one.can_wait()) || one.to.iter().any(is_due);
@@ -381,9 +381,9 @@ impl Balancer {
 
     fn give_up(&mut self, now: Duration, one: Move, cause: Cause, round: &mut Round) {
         if matches!(cause, Cause::Down(_) | Cause::Returned(_) | Cause::Healing) {
-            self.resting_until.remove(&one.name);
+            self.cooldown_until.remove(&one.name);
         } else {
-            self.bar(now, &one);
+            self.back_off(now, &one);
         }
         round.events.push(Event::GivenUp(one, cause));
         self.basis = None;
@@ -397,7 +397,7 @@ impl Balancer {
     /// Returns the total produce rate of the moves that share a throttle with this one.
     fn needs(&self, cluster: &Cluster, name: &Name) -> u64 {
         let (mut rates, mut own) = (BTreeMap::<(i32, bool), u64>::new(), Vec::new());
-        for it in self.running.values().filter(|it| it.stage == Stage::Copying) {
+        for it in self.running.values().filter(|it| it.stage == MoveStage::Copying) {
             let Some(partition) = cluster.find(&it.one.name).map(|at| &cluster.partitions[at]) else { continue };
             for copy in &it.one.copies {
                 let sender = partition.leader.filter(|_| !it.one.from.contains(&copy.broker));
@@ -414,7 +414,7 @@ impl Balancer {
     fn replan(&mut self, now: Duration, layout: &Layout<'_>, mut scope: Scope, timers: Timers, round: &mut Round) {
         let is_full = |volumes: &[usize]| volumes.iter().any(|volume| layout.spaces[*volume].room(layout.disk_limit.full()) < 0);
         let basis = (scope.due.clone(), layout.pause, layout.nodes.iter().map(|it| (it.id, it.obstacle, is_full(&it.volumes))).collect());
-        let life = if self.blocked_since.is_some() { BLOCKED_PLAN_LIFE } else { PLAN_LIFE };
+        let life = if self.blocked_since.is_some() { BLOCKED_PLAN_TTL } else { PLAN_TTL };
         let is_fresh = self.basis.as_ref().is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < life);
         // In advisory mode, this check is the only way that a move leaves the plan.
         let is_outdated = |one: &Move| layout.cluster.find(&one.name).is_none_or(|at| layout.cluster.partitions[at].replicas != one.from);
@@ -422,24 +422,24 @@ impl Balancer {
             return;
         }
         if self.is_idle() || layout.pause.is_some() {
-            self.evening.clear();
+            self.balancing.clear();
         }
         self.basis = Some((basis, now));
-        let present = Rest::of(layout);
-        self.rest = self.rest.take().filter(|rest| layout.pause.is_none() && rest.lasts(&present));
-        let is_at_rest = self.rest.is_some();
+        let present = ConvergedState::of(layout);
+        self.rest = self.rest.take().filter(|rest| layout.pause.is_none() && rest.still_holds(&present));
+        let is_converged = self.rest.is_some();
         // Leader counts do not fluctuate, so they are checked even when converged.
-        scope.gates.retain(|measure, _| !is_at_rest || *measure == Measure::Leaders);
-        scope.gates.extend(self.evening.iter().map(|measure| (*measure, Gate::Open)));
+        scope.gates.retain(|measure, _| !is_converged || *measure == Measure::Leaders);
+        scope.gates.extend(self.balancing.iter().map(|measure| (*measure, Threshold::Active)));
         let mut plan = planner::plan(layout.cluster, &scope);
-        let mut hindrances = std::mem::take(&mut plan.hindrances);
+        let mut problems = std::mem::take(&mut plan.problems);
         if plan.moves.is_empty() && self.running.is_empty() && layout.pause.is_none() {
             self.rest.get_or_insert(present);
         }
 
         self.skewed_since.retain(|measure, _| plan.evened.contains(measure));
-        let (mut due, mut early) = (self.evening.clone(), BTreeSet::new());
-        for measure in plan.evened.difference(&self.evening) {
+        let (mut due, mut early) = (self.balancing.clone(), BTreeSet::new());
+        for measure in plan.evened.difference(&self.balancing) {
             let since = *self.skewed_since.entry(*measure).or_insert(now);
             if now.saturating_sub(since) >= timers.even_after {
                 due.insert(*measure)
@@ -452,18 +452,18 @@ impl Balancer {
             scope.gates.retain(|measure, _| due.contains(measure) || (*measure == Measure::Leaders && !due.is_empty()));
             plan = planner::plan(layout.cluster, &scope);
             early.retain(|measure| !plan.evened.contains(measure));
-            let waits = |measure| Hindrance { trouble: Trouble::Unmended(Reason::Skew(measure)), cause: Cause::Waiting, partitions: None };
-            hindrances.extend(early.into_iter().map(waits));
+            let waits = |measure| PlanProblem { trouble: ProblemKind::Unfixed(Reason::Skew(measure)), cause: Cause::Waiting, partitions: None };
+            problems.extend(early.into_iter().map(waits));
         }
         self.skewed_since.retain(|measure, _| !plan.evened.contains(measure));
-        self.evening.append(&mut plan.evened);
+        self.balancing.append(&mut plan.evened);
 
-        let is_among = |all: &[Hindrance], it: &Hindrance| all.iter().any(|other| (other.trouble, other.cause) == (it.trouble, it.cause));
-        let mut told = std::mem::take(&mut self.hindrances);
-        round.events.extend(hindrances.iter().filter(|it| !is_among(&told, it)).cloned().map(Event::Hindered));
+        let is_among = |all: &[PlanProblem], it: &PlanProblem| all.iter().any(|other| (other.trouble, other.cause) == (it.trouble, it.cause));
+        let mut told = std::mem::take(&mut self.problems);
+        round.events.extend(problems.iter().filter(|it| !is_among(&told, it)).cloned().map(Event::Hindered));
         // Keep reporting skews that were not re-evaluated in this round.
-        told.retain(|it| is_at_rest && !it.trouble.is_serious() && it.cause != Cause::Waiting && !is_among(&hindrances, it));
-        self.hindrances = [hindrances, told].concat();
+        told.retain(|it| is_converged && !it.trouble.is_serious() && it.cause != Cause::Waiting && !is_among(&problems, it));
+        self.problems = [problems, told].concat();
         if !plan.moves.is_empty() && plan.moves != self.queue {
             let bytes = plan.moves.iter().map(Move::bytes).fold(0, u64::saturating_add);
             round.events.push(Event::Planned { moves: plan.moves.len(), bytes });
@@ -475,44 +475,44 @@ impl Balancer {
     fn begin(&mut self, now: Duration, layout: &mut Layout<'_>, round: &mut Round) {
         let cluster = layout.cluster;
         // Repairs compete for slots only with other repairs. Balancing moves wait for all repairs.
-        let (mut all, mut healing) = (Seats::new(self.rules.max_moves), Seats::new(self.rules.max_moves));
-        let mut seat = |one: &Move, partition: Option<&Partition>, must: bool| {
+        let (mut all, mut healing) = (MoveSlots::new(self.rules.max_moves), MoveSlots::new(self.rules.max_moves));
+        let mut try_start = |one: &Move, partition: Option<&Partition>, must: bool| {
             let (leader, size) = (partition.and_then(|it| it.leader), partition.filter(|it| cluster.is_sized(it)).map(|it| it.size));
             let is_free = if one.reason.is_healing() { &healing } else { &all }.are_free(one, leader);
-            let is_seated = must || (is_free && (healing.is_empty() || !one.can_wait()));
-            if is_seated {
+            let has_slot = must || (is_free && (healing.is_empty() || !one.can_wait()));
+            if has_slot {
                 all.take(one, leader, size);
                 if one.reason.is_healing() {
                     healing.take(one, leader, size);
                 }
             }
-            is_seated
+            has_slot
         };
         for it in self.running.values() {
-            seat(&it.one, cluster.find(&it.one.name).map(|at| &cluster.partitions[at]), true);
+            try_start(&it.one, cluster.find(&it.one.name).map(|at| &cluster.partitions[at]), true);
         }
-        let has_waited = self.blocked_since.is_some_and(|since| now.saturating_sub(since) > BLOCKED_FOR);
+        let has_waited = self.blocked_since.is_some_and(|since| now.saturating_sub(since) > BLOCKED_TIMEOUT);
         for one in std::mem::take(&mut self.queue) {
             let Some(at) = cluster.find(&one.name) else {
                 round.events.push(Event::GivenUp(one, Cause::Deleted));
                 continue;
             };
             match moving::may_begin(layout, at, &one) {
-                Ok(volumes) if seat(&one, Some(&cluster.partitions[at]), false) => {
+                Ok(volumes) if try_start(&one, Some(&cluster.partitions[at]), false) => {
                     volumes.into_iter().for_each(|volume| layout.spaces[volume].free -= layout.parts[at].size);
                     if one.can_wait() {
-                        self.resting_until.insert(one.name.clone(), now + MOVES_EVERY);
+                        self.cooldown_until.insert(one.name.clone(), now + MOVE_COOLDOWN);
                     }
                     self.clearing.note(now, cluster, at, &one, self.rules.disk_limit);
-                    self.running.insert(one.name.clone(), Running::new(one.clone(), now));
+                    self.running.insert(one.name.clone(), RunningMove::new(one.clone(), now));
                     round.begin.push(one);
                 }
-                Err(Obstacle::Lasting(cause)) => round.events.push(Event::GivenUp(one, cause)),
-                Err(Obstacle::Passing(cause)) if has_waited => {
-                    self.bar(now, &one);
+                Err(Blocker::Permanent(cause)) => round.events.push(Event::GivenUp(one, cause)),
+                Err(Blocker::Temporary(cause)) if has_waited => {
+                    self.back_off(now, &one);
                     round.events.push(Event::GivenUp(one, cause));
                 }
-                Ok(_) | Err(Obstacle::Passing(_)) => self.queue.push(one),
+                Ok(_) | Err(Blocker::Temporary(_)) => self.queue.push(one),
             }
         }
         self.blocked_since = (self.running.is_empty() && !self.queue.is_empty()).then(|| self.blocked_since.unwrap_or(now));

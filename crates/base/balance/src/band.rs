@@ -7,37 +7,37 @@ use std::collections::BTreeSet;
 use crate::reasons::Measure;
 
 /// The weight of one replica or leader, so that a mean of counts needs no fractions.
-pub(crate) const ONE: i64 = 1000;
+pub(crate) const UNIT_WEIGHT: i64 = 1000;
 
 /// A partition of at most this many bytes is as good as empty.
-pub(crate) const TINY: i64 = 64 << 10;
+pub(crate) const TINY_BYTES: i64 = 64 << 10;
 
 /// The deviation from the mean load at which balancing starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Gate {
+pub(crate) enum Threshold {
     #[default]
-    Shut,
+    Off,
     /// Start at 20 % from the mean.
-    Far,
+    High,
     /// Start at 10 %, for a rebalance that an operator requested.
-    Near,
+    Low,
     /// Balancing has started, and continues until the load is even.
-    Open,
+    Active,
 }
 
-impl Gate {
+impl Threshold {
     /// Returns the minimum absolute skew that counts, regardless of the mean.
     fn floor(self, measure: Measure) -> i64 {
         match (measure, self) {
-            (Measure::Leaders | Measure::Replicas, Gate::Far) => 3 * ONE / 2,
-            (Measure::Leaders | Measure::Replicas, _) => ONE / 2,
-            (Measure::Bytes | Measure::Directories, Gate::Far) => 1 << 20,
-            _ => TINY,
+            (Measure::Leaders | Measure::Replicas, Threshold::High) => 3 * UNIT_WEIGHT / 2,
+            (Measure::Leaders | Measure::Replicas, _) => UNIT_WEIGHT / 2,
+            (Measure::Bytes | Measure::Directories, Threshold::High) => 1 << 20,
+            _ => TINY_BYTES,
         }
     }
 
     fn part(self) -> i64 {
-        if self == Gate::Far { 5 } else { 10 }
+        if self == Threshold::High { 5 } else { 10 }
     }
 
     pub(crate) fn is_skewed(self, measure: Measure, mean: i64, load: i64) -> bool {
@@ -65,7 +65,7 @@ impl Band {
     pub(crate) fn of(measure: Measure, loads: impl Iterator<Item = i64>) -> Band {
         let (sum, count) = loads.fold((0, 0), |(sum, count), load| (sum + load, count + 1));
         let mean = sum / i64::max(count, 1);
-        let slack = (mean / 20).max(if matches!(measure, Measure::Leaders | Measure::Replicas) { 0 } else { TINY / 2 });
+        let slack = (mean / 20).max(if matches!(measure, Measure::Leaders | Measure::Replicas) { 0 } else { TINY_BYTES / 2 });
         Band { mean, low: mean - slack, high: mean + slack }
     }
 
@@ -77,7 +77,7 @@ impl Band {
 
     /// Repeatedly moves load from the most to the least loaded broker, until no uneven pair can
     /// improve. `act` gets both brokers and their difference, and returns the weight moved.
-    pub(crate) fn pair_off(&self, mut loads: BTreeSet<(i64, usize)>, mut act: impl FnMut(usize, usize, i64) -> Option<i64>) {
+    pub(crate) fn balance_pairs(&self, mut loads: BTreeSet<(i64, usize)>, mut act: impl FnMut(usize, usize, i64) -> Option<i64>) {
         while let Some((low, to)) = loads.pop_first() {
             let mut fuller = loads.iter().rev().take_while(|(high, _)| self.is_uneven(*high, low));
             if let Some((high, from, weight)) = fuller.find_map(|&(high, from)| Some((high, from, act(from, to, high - low)?))) {
@@ -88,14 +88,14 @@ impl Band {
     }
 
     /// Returns whether moving this weight leaves the two brokers at least as balanced.
-    pub(crate) fn bears(&self, from: i64, to: i64, weight: i64) -> bool {
+    pub(crate) fn stays_balanced(&self, from: i64, to: i64, weight: i64) -> bool {
         let allowed = self.low.min(from).min(to)..=self.high.max(from).max(to);
         allowed.contains(&(from - weight)) && allowed.contains(&(to + weight))
     }
 }
 
 /// Returns the maximum weight to move for a load difference. More would nearly reverse it.
-pub(crate) fn most_of(gap: i64) -> i64 {
+pub(crate) fn max_transfer(gap: i64) -> i64 {
     gap / 4 * 3
 }
 
@@ -107,7 +107,7 @@ pub(crate) fn best_exchange<T: Copy>(busy: &[(i64, T)], quiet: &[(i64, T)], gap:
         for &(low, other) in quiet {
             let gain = high - low;
             let is_better = best.is_none_or(|(most, ..)| (gap - 2 * gain).abs() < (gap - 2 * most).abs());
-            if gain > high / 4 && gain <= most_of(gap) && is_better && may(one, other) {
+            if gain > high / 4 && gain <= max_transfer(gap) && is_better && may(one, other) {
                 best = Some((gain, one, other));
             }
         }

@@ -60,12 +60,12 @@ pub struct Directory {
     pub space: Option<(u64, u64)>,
     pub is_offline: bool,
     pub is_cordoned: bool,
-    pub replicas: Vec<Stored>,
+    pub replicas: Vec<StoredReplica>,
 }
 
 /// A replica in a log directory.
 #[derive(Clone, Copy, Debug)]
-pub struct Stored {
+pub struct StoredReplica {
     /// The partition's index; see [`Cluster::position`].
     pub partition: usize,
     pub size: u64,

@@ -9,16 +9,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::SharedSort;
 
-use crate::band::{Band, TINY, best_exchange, most_of};
+use crate::band::{Band, TINY_BYTES, best_exchange, max_transfer};
 use crate::layout::Layout;
 use crate::reasons::{Cause, Measure, Reason};
 
 /// The maximum number of swap candidates per broker, and of replicas scanned to find them.
 const CANDIDATES: usize = 24;
-const LOOKS: usize = 256;
+const MAX_SCANNED: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum MoveRule {
     /// Move from an overloaded broker to an underloaded one.
     Both,
     /// Move from an overloaded broker, or to an underloaded one.
@@ -29,19 +29,19 @@ enum Step {
 
 /// A replica that may move. Its size is cached here, because most are only scanned and skipped.
 #[derive(Clone, Copy)]
-struct Item {
+struct Candidate {
     at: usize,
     weight: i64,
     size: i64,
 }
 
-struct Evening {
+struct BalancePass {
     measure: Measure,
     band: Band,
     bytes: Band,
     traffic: Band,
     /// Each broker's candidate replicas, in the order in which they are tried.
-    shelves: Vec<Vec<Item>>,
+    shelves: Vec<Vec<Candidate>>,
     /// Whether a broker has any replica that may go to a rack.
     reaches: BTreeMap<(usize, Option<usize>), bool>,
 }
@@ -56,13 +56,13 @@ fn counts(layout: &Layout<'_>, at: usize, measure: Measure) -> bool {
 }
 
 fn bars(layout: &Layout<'_>, at: usize) -> Option<Cause> {
-    layout.bars_moving(at).or(layout.parts[at].spared)
+    layout.move_blocker(at).or(layout.parts[at].exemption)
 }
 
-fn shelves(layout: &Layout<'_>, measure: Measure, is_wanted: impl Fn(usize) -> bool) -> Vec<Vec<Item>> {
+fn shelves(layout: &Layout<'_>, measure: Measure, is_wanted: impl Fn(usize) -> bool) -> Vec<Vec<Candidate>> {
     let mut shelves = vec![Vec::new(); layout.nodes.len()];
     for at in (0..layout.parts.len()).filter(|at| is_wanted(*at) && bars(layout, *at).is_none()) {
-        let item = Item { at, weight: layout.weight(at, measure), size: layout.parts[at].size };
+        let item = Candidate { at, weight: layout.weight(at, measure), size: layout.parts[at].size };
         layout.holders(at).for_each(|node| shelves[node].push(item));
     }
     shelves
@@ -86,8 +86,8 @@ pub(crate) fn even(layout: &mut Layout<'_>, measure: Measure) {
         });
     }
     let (bytes, traffic) = (layout.band(Measure::Bytes), layout.band(Measure::Traffic));
-    let mut evening = Evening { measure, band, bytes, traffic, shelves, reaches: BTreeMap::new() };
-    for step in [Step::Both, Step::One, Step::Beyond] {
+    let mut evening = BalancePass { measure, band, bytes, traffic, shelves, reaches: BTreeMap::new() };
+    for step in [MoveRule::Both, MoveRule::One, MoveRule::Beyond] {
         // Each pair of brokers scans the candidates only once, which keeps the cost linear.
         let mut cursors = BTreeMap::new();
         by_pairs(layout, measure, |layout, from, to| evening.give(layout, from, to, step, cursors.entry((from, to)).or_default()));
@@ -99,37 +99,37 @@ pub(crate) fn even(layout: &mut Layout<'_>, measure: Measure) {
 
 fn by_pairs(layout: &mut Layout<'_>, measure: Measure, mut act: impl FnMut(&mut Layout<'_>, usize, usize) -> Option<i64>) {
     let (band, loads) = (layout.band(measure), layout.peers().map(|node| (layout.load_of(node, measure), node)).collect());
-    band.pair_off(loads, |from, to, _| act(layout, from, to));
+    band.balance_pairs(loads, |from, to, _| act(layout, from, to));
 }
 
-impl Evening {
+impl BalancePass {
     /// Returns the maximum weight that a step may move.
-    fn limit(&self, step: Step, high: i64, low: i64) -> i64 {
+    fn limit(&self, step: MoveRule, high: i64, low: i64) -> i64 {
         let (excess, lack) = (high - self.band.high, self.band.low - low);
         match step {
-            Step::Both => excess.min(lack),
-            Step::One if high < self.band.low || low > self.band.high => (high - low) / 2,
-            Step::One => excess.max(lack).min(high - self.band.low).min(self.band.high - low).min((high - low) / 2),
-            Step::Beyond => most_of(high - low),
+            MoveRule::Both => excess.min(lack),
+            MoveRule::One if high < self.band.low || low > self.band.high => (high - low) / 2,
+            MoveRule::One => excess.max(lack).min(high - self.band.low).min(self.band.high - low).min((high - low) / 2),
+            MoveRule::Beyond => max_transfer(high - low),
         }
     }
 
-    fn spares_earlier_steps(&self, layout: &Layout<'_>, item: &Item, from: usize, to: usize) -> bool {
-        let bears = |band: &Band, measure, weight| band.bears(layout.load_of(from, measure), layout.load_of(to, measure), weight);
+    fn keeps_earlier_goals(&self, layout: &Layout<'_>, item: &Candidate, from: usize, to: usize) -> bool {
+        let stays_balanced = |band: &Band, measure, weight| band.stays_balanced(layout.load_of(from, measure), layout.load_of(to, measure), weight);
         match self.measure {
-            Measure::Traffic => bears(&self.bytes, Measure::Bytes, item.size),
+            Measure::Traffic => stays_balanced(&self.bytes, Measure::Bytes, item.size),
             Measure::Replicas => {
-                (item.size <= TINY || bears(&self.bytes, Measure::Bytes, item.size))
-                    && bears(&self.traffic, Measure::Traffic, layout.parts[item.at].rate)
+                (item.size <= TINY_BYTES || stays_balanced(&self.bytes, Measure::Bytes, item.size))
+                    && stays_balanced(&self.traffic, Measure::Traffic, layout.parts[item.at].rate)
             }
             _ => true,
         }
     }
 
     /// Moves one replica, and returns its weight.
-    fn give(&mut self, layout: &mut Layout<'_>, from: usize, to: usize, step: Step, cursor: &mut usize) -> Option<i64> {
+    fn give(&mut self, layout: &mut Layout<'_>, from: usize, to: usize, step: MoveRule, cursor: &mut usize) -> Option<i64> {
         let mut limit = self.limit(step, layout.load_of(from, self.measure), layout.load_of(to, self.measure));
-        let room = layout.nodes[to].volumes.iter().map(|volume| layout.spaces[*volume].room(layout.disk_limit.relieved())).max()?;
+        let room = layout.nodes[to].volumes.iter().map(|volume| layout.spaces[*volume].room(layout.disk_limit.target_percent())).max()?;
         let (shelf, rack) = (&self.shelves[from], layout.nodes[to].rack);
         if limit <= 0 || room < 0 || *cursor == shelf.len() {
             return None;
@@ -140,12 +140,12 @@ impl Evening {
         let mut found = None;
         let start = std::mem::replace(cursor, shelf.len());
         for (position, item) in shelf.iter().enumerate().skip(start) {
-            if item.weight > limit || item.size > room || !self.spares_earlier_steps(layout, item, from, to) {
+            if item.weight > limit || item.size > room || !self.keeps_earlier_goals(layout, item, from, to) {
                 continue;
             }
-            let Some(volume) = layout.way(item.at, from, to) else { continue };
+            let Some(volume) = layout.target_volume(item.at, from, to) else { continue };
             found = Some((*item, volume));
-            if step != Step::Beyond {
+            if step != MoveRule::Beyond {
                 *cursor = position + 1;
                 break;
             }
@@ -167,11 +167,11 @@ fn exchange(layout: &mut Layout<'_>, bytes: Band) {
             return None;
         }
         let gap = layout.load_of(from, Measure::Traffic) - layout.load_of(to, Measure::Traffic);
-        let offer = |it: &Item, from, to| Some((it.weight, (*it, layout.way(it.at, from, to)?)));
-        let busy: Vec<_> = shelves[from].iter().rev().take(LOOKS).filter_map(|it| offer(it, from, to)).take(CANDIDATES).collect();
-        let quiet: Vec<_> = shelves[to].iter().take(LOOKS).filter_map(|it| offer(it, to, from)).take(CANDIDATES).collect();
+        let offer = |it: &Candidate, from, to| Some((it.weight, (*it, layout.target_volume(it.at, from, to)?)));
+        let busy: Vec<_> = shelves[from].iter().rev().take(MAX_SCANNED).filter_map(|it| offer(it, from, to)).take(CANDIDATES).collect();
+        let quiet: Vec<_> = shelves[to].iter().take(MAX_SCANNED).filter_map(|it| offer(it, to, from)).take(CANDIDATES).collect();
         let (fuller, emptier) = (layout.load_of(from, Measure::Bytes), layout.load_of(to, Measure::Bytes));
-        let found = best_exchange(&busy, &quiet, gap, |(one, _), (other, _)| bytes.bears(fuller, emptier, one.size - other.size));
+        let found = best_exchange(&busy, &quiet, gap, |(one, _), (other, _)| bytes.stays_balanced(fuller, emptier, one.size - other.size));
         let Some((gain, one, other)) = found else {
             hopeless.insert((from, to));
             return None;
@@ -189,11 +189,11 @@ fn exchange(layout: &mut Layout<'_>, bytes: Band) {
 pub(crate) fn obstacle(layout: &Layout<'_>, measure: Measure) -> Option<(Cause, Vec<usize>)> {
     let load = |node: &usize| layout.load_of(*node, measure);
     let (from, to) = (layout.peers().max_by_key(load)?, layout.peers().min_by_key(load)?);
-    let limit = most_of(load(&from) - load(&to));
+    let limit = max_transfer(load(&from) - load(&to));
     let mut causes: BTreeMap<Cause, (i64, Vec<usize>)> = BTreeMap::new();
     for at in (0..layout.parts.len()).filter(|at| layout.holds(*at, from) && !layout.holds(*at, to)) {
         let cause = (!layout.keeps_racks(at, from, layout.nodes[to].rack)).then_some(Cause::Racks).or(bars(layout, at));
-        let cause = cause.or_else(|| layout.volume_for(at, to, layout.disk_limit.relieved()).is_none().then_some(Cause::NoRoom));
+        let cause = cause.or_else(|| layout.volume_for(at, to, layout.disk_limit.target_percent()).is_none().then_some(Cause::NoRoom));
         if let Some(cause) = cause.filter(|_| counts(layout, at, measure) && layout.weight(at, measure) <= limit) {
             let (weight, partitions) = causes.entry(cause).or_default();
             *weight += layout.weight(at, measure);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::planner::{Destination, Move};
-use crate::reasons::Hindrance;
+use crate::reasons::PlanProblem;
 
 /// The tagged field of ListPartitionReassignments that asks for the status of the controller's
 /// balancer, and that has it in the response. Apache Kafka ignores it.
@@ -23,7 +23,7 @@ pub fn of_move(one: &Move) -> Value {
     })
 }
 
-pub fn of_hindrance(it: &Hindrance, advice: Option<&str>) -> Value {
+pub fn of_hindrance(it: &PlanProblem, advice: Option<&str>) -> Value {
     json!({
         "kind": it.trouble.kind(),
         "cause": it.cause.kind(),

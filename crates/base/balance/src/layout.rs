@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::band::{Band, Gate, ONE, TINY};
+use crate::band::{Band, Threshold, UNIT_WEIGHT, TINY_BYTES};
 use crate::cluster::{Cluster, Directory, Name};
 use crate::reasons::{Cause, Measure, Reason};
 use crate::volume::{self, DiskLimit};
 
 /// The cap on reported sizes and rates, so that sums cannot overflow.
-const LARGEST: u64 = 1 << 43;
+const MAX_LOAD: u64 = 1 << 43;
 
 /// The constraints on what a plan may change.
 #[derive(Clone, Debug, Default)]
@@ -22,17 +22,17 @@ pub struct Scope {
     pub(crate) disk_limit: DiskLimit,
     /// The broker and disk failures that have lasted long enough to replace their replicas.
     pub(crate) due: BTreeSet<Reason>,
-    pub(crate) gates: BTreeMap<Measure, Gate>,
+    pub(crate) gates: BTreeMap<Measure, Threshold>,
     /// The partitions that the balancer is moving.
     pub(crate) own: BTreeSet<Name>,
     /// Recently moved partitions, which are exempt from load balancing.
-    pub(crate) resting: BTreeSet<Name>,
+    pub(crate) cooling_down: BTreeSet<Name>,
     /// Partitions that are backing off after a failed move.
     pub(crate) barred: BTreeSet<Name>,
     /// The brokers to which the cluster has refused to move a partition. Others are tried first.
     pub(crate) refusing: BTreeSet<(Name, i32)>,
     /// Brokers on which freeing disk space has started, and continues below the start threshold.
-    pub(crate) relieving: BTreeSet<i32>,
+    pub(crate) freeing_space: BTreeSet<i32>,
     /// The bytes of replicas that have left, and that are not deleted yet, by broker and directory.
     pub(crate) undeleted: BTreeMap<(i32, String), u64>,
 }
@@ -41,11 +41,11 @@ impl Scope {
     /// Returns the scope for a plan that only detects significant skew.
     pub fn of_skew() -> Scope {
         let far = [Measure::LeaderTraffic, Measure::Bytes, Measure::Traffic, Measure::Replicas, Measure::Directories];
-        let gates = far.map(|measure| (measure, Gate::Far)).into_iter().chain([(Measure::Leaders, Gate::Open)]);
+        let gates = far.map(|measure| (measure, Threshold::High)).into_iter().chain([(Measure::Leaders, Threshold::Active)]);
         Scope { gates: gates.collect(), ..Scope::default() }
     }
 
-    pub(crate) fn gate(&self, measure: Measure) -> Gate {
+    pub(crate) fn gate(&self, measure: Measure) -> Threshold {
         self.gates.get(&measure).copied().unwrap_or_default()
     }
 }
@@ -62,7 +62,7 @@ pub(crate) struct Node {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Space<'a> {
+pub(crate) struct VolumeState<'a> {
     pub(crate) node: usize,
     pub(crate) directories: Vec<&'a Directory>,
     /// Zero if it is not known.
@@ -73,7 +73,7 @@ pub(crate) struct Space<'a> {
     pub(crate) is_open: bool,
 }
 
-impl Space<'_> {
+impl VolumeState<'_> {
     /// Returns how many more bytes fit before the volume is `percent` full.
     pub(crate) fn room(&self, percent: i64) -> i64 {
         if self.capacity == 0 { i64::MAX } else { volume::room(self.capacity, self.free, percent) }
@@ -86,7 +86,7 @@ impl Space<'_> {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Part {
+pub(crate) struct PartitionState {
     /// Where its replicas begin and end in `slots`.
     start: usize,
     end: usize,
@@ -96,7 +96,7 @@ pub(crate) struct Part {
     fixed: Option<Cause>,
     pub(crate) out_of_sync: usize,
     /// Why this partition is exempt from load-balancing moves.
-    pub(crate) spared: Option<Cause>,
+    pub(crate) exemption: Option<Cause>,
     pub(crate) copied_for: Option<Reason>,
     pub(crate) reordered_for: Option<Measure>,
 }
@@ -106,31 +106,31 @@ pub(crate) struct Layout<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) disk_limit: DiskLimit,
     pub(crate) nodes: Vec<Node>,
-    pub(crate) spaces: Vec<Space<'a>>,
-    pub(crate) parts: Vec<Part>,
+    pub(crate) spaces: Vec<VolumeState<'a>>,
+    pub(crate) parts: Vec<PartitionState>,
     slots: Vec<usize>,
     /// `slots` before the plan.
     origin: Rc<[usize]>,
     /// The size up to which a partition is cheap to move, and is used to balance replica counts.
     pub(crate) small: i64,
     pub(crate) has_too_many_down: bool,
-    pub(crate) do_others_move: bool,
+    pub(crate) has_other_moves: bool,
     /// Why balancing is paused, so that only lost replicas and full volumes are handled.
     pub(crate) pause: Option<Cause>,
     /// The number of changes so far.
     pub(crate) changes: usize,
 }
 
-fn nodes_and_spaces(cluster: &Cluster) -> (Vec<Node>, Vec<Space<'_>>) {
+fn nodes_and_spaces(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>>) {
     let racks: BTreeSet<&str> = cluster.brokers.values().filter_map(|it| it.rack.as_deref()).collect();
-    let unknown = |node| Space { node, directories: Vec::new(), capacity: 0, free: 0, leaving: 0, is_open: true };
+    let unknown = |node| VolumeState { node, directories: Vec::new(), capacity: 0, free: 0, leaving: 0, is_open: true };
     let (mut nodes, mut spaces) = (Vec::new(), (0..cluster.brokers.len()).map(unknown).collect::<Vec<_>>());
     for (node, (&id, broker)) in cluster.brokers.iter().enumerate() {
         let directories = cluster.directories(id);
         let first = spaces.len();
         for (volume, directories) in volume::volumes(directories) {
             let is_open = directories.iter().any(|it| !it.is_cordoned);
-            spaces.push(Space { node, directories, capacity: volume.capacity(), free: volume.free(), leaving: 0, is_open });
+            spaces.push(VolumeState { node, directories, capacity: volume.capacity(), free: volume.free(), leaving: 0, is_open });
         }
         let obstacle = if !broker.is_running {
             Some(Cause::Down(id))
@@ -167,7 +167,7 @@ impl<'a> Layout<'a> {
             origin: Rc::from([]),
             small: 0,
             has_too_many_down: cluster.has_too_many_down(&losses),
-            do_others_move: false,
+            has_other_moves: false,
             pause: None,
             changes: 0,
         };
@@ -180,11 +180,11 @@ impl<'a> Layout<'a> {
         layout.add_partitions();
         layout.add_directories(scope);
         layout.origin = layout.slots.as_slice().into();
-        layout.small = (layout.parts.iter().map(|it| it.size).sum::<i64>() / (10 * layout.parts.len().max(1) as i64)).max(TINY);
+        layout.small = (layout.parts.iter().map(|it| it.size).sum::<i64>() / (10 * layout.parts.len().max(1) as i64)).max(TINY_BYTES);
 
         let mut moving = layout.parts.iter().zip(&cluster.partitions).filter(|(part, _)| part.fixed == Some(Cause::Moving));
-        let do_others_move = moving.any(|(_, it)| !scope.own.contains(&it.name));
-        layout.do_others_move = do_others_move;
+        let has_other_moves = moving.any(|(_, it)| !scope.own.contains(&it.name));
+        layout.has_other_moves = has_other_moves;
         // A broker that went down only recently suggests a rolling restart.
         let restarting = losses.iter().filter(|loss| !scope.due.contains(loss)).find_map(|loss| match loss {
             Reason::BrokerDown(id) => Some(Cause::Down(*id)),
@@ -195,14 +195,14 @@ impl<'a> Layout<'a> {
             .has_too_many_down
             .then_some(Cause::TooManyDown)
             .or(restarting)
-            .or(do_others_move.then_some(Cause::OthersMove))
+            .or(has_other_moves.then_some(Cause::OthersMove))
             .or(silent);
         for (names, cause) in [(&scope.own, Cause::Moving), (&scope.barred, Cause::Refused)] {
             for at in names.iter().filter_map(|name| cluster.find(name)) {
                 layout.parts[at].fixed.get_or_insert(cause);
             }
         }
-        scope.resting.iter().filter_map(|name| cluster.find(name)).for_each(|at| _ = layout.parts[at].spared.get_or_insert(Cause::Resting));
+        scope.cooling_down.iter().filter_map(|name| cluster.find(name)).for_each(|at| _ = layout.parts[at].exemption.get_or_insert(Cause::Cooldown));
         layout
     }
 
@@ -217,9 +217,9 @@ impl<'a> Layout<'a> {
             }
             let has_leader = it.leader.is_some_and(|id| self.cluster.loss(it, id).is_none());
             let fixed = if it.target.is_some() { Some(Cause::Moving) } else { (!has_leader).then_some(Cause::NoLeader) };
-            let (size, rate) = (it.size.min(LARGEST) as i64, it.rate.min(LARGEST) as i64);
-            let spared = it.is_excluded.then_some(Cause::Excluded);
-            self.parts.push(Part { start, end: self.slots.len(), size, rate, fixed, out_of_sync, spared, ..Part::default() });
+            let (size, rate) = (it.size.min(MAX_LOAD) as i64, it.rate.min(MAX_LOAD) as i64);
+            let exemption = it.is_excluded.then_some(Cause::Excluded);
+            self.parts.push(PartitionState { start, end: self.slots.len(), size, rate, fixed, out_of_sync, exemption, ..PartitionState::default() });
             (start..self.slots.len()).for_each(|slot| self.load(at, self.slots[slot], 1));
         }
     }
@@ -228,12 +228,12 @@ impl<'a> Layout<'a> {
     fn add_directories(&mut self, scope: &Scope) {
         let mut futures = Vec::new();
         for volume in self.nodes.len()..self.spaces.len() {
-            let Space { node, directories, .. } = self.spaces[volume].clone();
+            let VolumeState { node, directories, .. } = self.spaces[volume].clone();
             let id = self.nodes[node].id;
             let undeleted = scope.undeleted.get(&(id, directories[0].path.clone())).copied().unwrap_or(0);
-            self.will_clear(volume, undeleted.min(LARGEST) as i64);
+            self.will_clear(volume, undeleted.min(MAX_LOAD) as i64);
             for stored in directories.iter().flat_map(|it| &it.replicas) {
-                let (part, size) = (self.parts[stored.partition], stored.size.min(LARGEST) as i64);
+                let (part, size) = (self.parts[stored.partition], stored.size.min(MAX_LOAD) as i64);
                 let is_old = || self.cluster.partitions[stored.partition].replicas.contains(&id);
                 match self.slot(stored.partition, node) {
                     Some(slot) if stored.is_future => futures.push((slot, volume, part.size, size)),
@@ -310,7 +310,7 @@ impl<'a> Layout<'a> {
         match measure {
             Measure::Bytes | Measure::Directories => self.parts[at].size,
             Measure::Traffic | Measure::LeaderTraffic => self.parts[at].rate,
-            Measure::Replicas | Measure::Leaders => ONE,
+            Measure::Replicas | Measure::Leaders => UNIT_WEIGHT,
         }
     }
 
@@ -329,40 +329,40 @@ impl<'a> Layout<'a> {
     }
 
     fn load(&mut self, at: usize, node: usize, sign: i64) {
-        let (Part { size, rate, .. }, loads) = (self.parts[at], &mut self.nodes[node].loads);
-        *loads = [loads[0] + sign * size, loads[1] + sign * rate, loads[2] + sign * ONE];
+        let (PartitionState { size, rate, .. }, loads) = (self.parts[at], &mut self.nodes[node].loads);
+        *loads = [loads[0] + sign * size, loads[1] + sign * rate, loads[2] + sign * UNIT_WEIGHT];
     }
 
     /// Returns why a partition's lost replica may not be replaced.
-    pub(crate) fn bars_healing(&self, at: usize) -> Option<Cause> {
+    pub(crate) fn repair_blocker(&self, at: usize) -> Option<Cause> {
         self.parts[at].fixed.or(self.cluster.partitions[at].unthrottled)
     }
 
     /// Returns why a partition may not get another leader.
-    pub(crate) fn bars_reordering(&self, at: usize) -> Option<Cause> {
+    pub(crate) fn reorder_blocker(&self, at: usize) -> Option<Cause> {
         self.parts[at].fixed.or((self.parts[at].out_of_sync > 0).then_some(Cause::OutOfSync))
     }
 
     /// Returns why a replica may not go to another directory of its broker.
-    pub(crate) fn bars_shifting(&self, at: usize) -> Option<Cause> {
-        self.bars_reordering(at).or(self.bars_healing(at))
+    pub(crate) fn dir_move_blocker(&self, at: usize) -> Option<Cause> {
+        self.reorder_blocker(at).or(self.repair_blocker(at))
     }
 
     /// Returns why a replica may not go to another broker. A new replica counts towards
     /// `min.insync.replicas` before it is in sync, so a partition with fewer would refuse `acks=all`.
-    pub(crate) fn bars_moving(&self, at: usize) -> Option<Cause> {
-        self.bars_shifting(at).or((self.places(at).len() < self.cluster.partitions[at].min_isr).then_some(Cause::MinIsr))
+    pub(crate) fn move_blocker(&self, at: usize) -> Option<Cause> {
+        self.dir_move_blocker(at).or((self.places(at).len() < self.cluster.partitions[at].min_isr).then_some(Cause::MinIsr))
     }
 
     /// Returns how many replicas of a partition are in a rack, without the one on `except`.
-    pub(crate) fn crowd(&self, at: usize, except: usize, rack: Option<usize>) -> usize {
+    pub(crate) fn rack_count(&self, at: usize, except: usize, rack: Option<usize>) -> usize {
         if rack.is_none() { 0 } else { self.holders(at).filter(|node| *node != except && self.nodes[*node].rack == rack).count() }
     }
 
     /// Returns whether a replica can go to this rack without worsening the spread.
     pub(crate) fn keeps_racks(&self, at: usize, from: usize, rack: Option<usize>) -> bool {
         let own = self.nodes[from].rack;
-        rack == own || self.crowd(at, from, rack) <= self.crowd(at, from, own)
+        rack == own || self.rack_count(at, from, rack) <= self.rack_count(at, from, own)
     }
 
     /// Returns a volume of the broker that stays within `percent` usage with the replica: its
@@ -376,11 +376,11 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns the destination volume for a load-balancing move, if the move is allowed.
-    pub(crate) fn way(&self, at: usize, from: usize, to: usize) -> Option<usize> {
+    pub(crate) fn target_volume(&self, at: usize, from: usize, to: usize) -> Option<usize> {
         #[cfg(test)]
-        crate::tests::count_look();
+        crate::tests::count_visit();
         let is_possible = self.holds(at, from) && !self.holds(at, to) && self.keeps_racks(at, from, self.nodes[to].rack);
-        if is_possible { self.volume_for(at, to, self.disk_limit.relieved()) } else { None }
+        if is_possible { self.volume_for(at, to, self.disk_limit.target_percent()) } else { None }
     }
 
     /// Moves a partition's replica from a broker to a volume. It keeps its position in the list.

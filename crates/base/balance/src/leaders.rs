@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use ottla_wire::internal::SharedSort;
 
-use crate::band::{Band, ONE, best_exchange, most_of};
+use crate::band::{Band, UNIT_WEIGHT, best_exchange, max_transfer};
 use crate::layout::Layout;
 use crate::reasons::{Cause, Measure};
 
@@ -17,11 +17,11 @@ const CANDIDATES: usize = 32;
 
 /// The maximum number of leadership transfer chains per call. Each scans all partitions, and only
 /// small clusters need any.
-const CHAINS: usize = 32;
+const MAX_CHAINS: usize = 32;
 
 /// Returns whether the plan chooses the partition's leader.
 pub(crate) fn is_free(layout: &Layout<'_>, at: usize) -> bool {
-    let is_barred = layout.bars_reordering(at).is_some() || layout.parts[at].spared == Some(Cause::Excluded);
+    let is_barred = layout.reorder_blocker(at).is_some() || layout.parts[at].exemption == Some(Cause::Excluded);
     !is_barred && layout.nodes[layout.preferred(at)].obstacle.is_none()
 }
 
@@ -34,7 +34,7 @@ fn present(layout: &Layout<'_>, at: usize) -> Option<usize> {
 /// preferred leaders elected, and not only those of its moves.
 fn leader(layout: &Layout<'_>, at: usize, elects: bool) -> Option<usize> {
     let (partition, preferred) = (&layout.cluster.partitions[at], layout.preferred(at));
-    let moves = layout.bars_reordering(at) == Some(Cause::Moving) || layout.places(at) != layout.places_before(at);
+    let moves = layout.reorder_blocker(at) == Some(Cause::Moving) || layout.places(at) != layout.places_before(at);
     let may_lead = || layout.cluster.loss(partition, layout.nodes[preferred].id).is_none();
     if (elects && is_free(layout, at)) || (moves && may_lead()) { Some(preferred) } else { present(layout, at) }
 }
@@ -56,12 +56,12 @@ pub(crate) fn loads(layout: &Layout<'_>, measure: Measure, elects: bool) -> Vec<
 }
 
 /// Returns the other replicas that may lead a partition.
-fn heirs(layout: &Layout<'_>, at: usize) -> impl Iterator<Item = usize> {
+fn leader_candidates(layout: &Layout<'_>, at: usize) -> impl Iterator<Item = usize> {
     layout.holders(at).skip(1).filter(|node| layout.nodes[*node].obstacle.is_none())
 }
 
 /// The leaders of all partitions, and their counts.
-struct Tally {
+struct LeaderCounts {
     topics: Vec<Range<usize>>,
     leaders: Vec<Option<usize>>,
     is_free: Vec<bool>,
@@ -70,8 +70,8 @@ struct Tally {
     of_topic: Vec<i64>,
 }
 
-impl Tally {
-    fn new(layout: &Layout<'_>) -> Tally {
+impl LeaderCounts {
+    fn new(layout: &Layout<'_>) -> LeaderCounts {
         let mut end = 0;
         let topics = layout.cluster.partitions.chunk_by(|a, b| a.name.topic == b.name.topic).map(|topic| {
             end += topic.len();
@@ -81,17 +81,17 @@ impl Tally {
         let mut totals = vec![0; layout.nodes.len()];
         leaders.iter().flatten().for_each(|node| totals[*node] += 1);
         let is_free = (0..layout.parts.len()).map(|at| is_free(layout, at)).collect();
-        Tally { topics: topics.collect(), leaders, is_free, totals, of_topic: vec![0; layout.nodes.len()] }
+        LeaderCounts { topics: topics.collect(), leaders, is_free, totals, of_topic: vec![0; layout.nodes.len()] }
     }
 
     /// Visits each partition whose leader may change, while `of_topic` has the counts of its topic.
-    fn sweep(&mut self, mut visit: impl FnMut(&mut Tally, usize, usize)) {
+    fn sweep(&mut self, mut visit: impl FnMut(&mut LeaderCounts, usize, usize)) {
         for topic in 0..self.topics.len() {
             let range = self.topics[topic].clone();
             self.leaders[range.clone()].iter().flatten().for_each(|node| self.of_topic[*node] += 1);
             for at in range.clone() {
                 #[cfg(test)]
-                crate::tests::count_look();
+                crate::tests::count_visit();
                 if let Some(from) = self.leaders[at].filter(|_| self.is_free[at]) {
                     visit(self, at, from);
                 }
@@ -112,7 +112,7 @@ impl Tally {
         loop {
             let before = layout.changes;
             self.sweep(|tally, at, from| {
-                let Some(to) = heirs(layout, at).min_by_key(|node| (tally.of_topic[*node], tally.totals[*node])) else { return };
+                let Some(to) = leader_candidates(layout, at).min_by_key(|node| (tally.of_topic[*node], tally.totals[*node])) else { return };
                 if (tally.of_topic[from] - tally.of_topic[to], tally.totals[from] - tally.totals[to]) >= (1, 2) {
                     tally.of_topic[from] -= 1;
                     tally.of_topic[to] += 1;
@@ -128,8 +128,8 @@ impl Tally {
     /// Shifts one leadership through intermediate brokers, when source and destination share no
     /// suitable partition. Returns whether a chain was found.
     fn chain(&mut self, layout: &mut Layout<'_>) -> bool {
-        let band = Band::of(Measure::Leaders, layout.peers().map(|node| self.totals[node] * ONE));
-        let is_uneven = |high: i64, low: i64| high - low >= 2 && band.is_uneven(high * ONE, low * ONE);
+        let band = Band::of(Measure::Leaders, layout.peers().map(|node| self.totals[node] * UNIT_WEIGHT));
+        let is_uneven = |high: i64, low: i64| high - low >= 2 && band.is_uneven(high * UNIT_WEIGHT, low * UNIT_WEIGHT);
         let mut peers: Vec<usize> = layout.peers().collect();
         peers.shared_sort_by_key(|node| -self.totals[*node]);
         if peers.first().zip(peers.last()).is_none_or(|(first, last)| !is_uneven(self.totals[*first], self.totals[*last])) {
@@ -137,7 +137,7 @@ impl Tally {
         }
         let mut links = vec![BTreeMap::new(); layout.nodes.len()];
         self.sweep(|tally, at, from| {
-            links[from].extend(heirs(layout, at).filter(|to| tally.of_topic[from] > tally.of_topic[*to]).map(|to| (to, at)));
+            links[from].extend(leader_candidates(layout, at).filter(|to| tally.of_topic[from] > tally.of_topic[*to]).map(|to| (to, at)));
         });
         // Brokers searched in vain from a more loaded broker need not be searched again.
         let mut is_seen = vec![false; layout.nodes.len()];
@@ -163,9 +163,9 @@ impl Tally {
 }
 
 pub(crate) fn even_counts(layout: &mut Layout<'_>) {
-    let mut tally = Tally::new(layout);
+    let mut tally = LeaderCounts::new(layout);
     tally.settle(layout);
-    for _ in 0..CHAINS {
+    for _ in 0..MAX_CHAINS {
         if !tally.chain(layout) {
             break;
         }
@@ -177,26 +177,26 @@ pub(crate) fn even_counts(layout: &mut Layout<'_>) {
 pub(crate) fn even_traffic(layout: &mut Layout<'_>) {
     let loads = loads(layout, Measure::LeaderTraffic, true);
     let band = Band::of(Measure::LeaderTraffic, layout.peers().map(|node| loads[node]));
-    let mut tally = Tally::new(layout);
+    let mut tally = LeaderCounts::new(layout);
     let mut of_topics: BTreeMap<(usize, usize), i64> = BTreeMap::new();
     // The partitions that one broker could hand to another, each with its rate and its topic.
     let mut offers = BTreeMap::<(usize, usize), Vec<(i64, usize, usize)>>::new();
     for (topic, at) in tally.topics.iter().enumerate().flat_map(|(topic, range)| range.clone().map(move |at| (topic, at))) {
         let Some(from) = tally.leaders[at] else { continue };
         *of_topics.entry((topic, from)).or_default() += 1;
-        for to in heirs(layout, at).filter(|_| tally.is_free[at]) {
+        for to in leader_candidates(layout, at).filter(|_| tally.is_free[at]) {
             offers.entry((from, to)).or_default().push((layout.parts[at].rate, at, topic));
         }
     }
     offers.values_mut().for_each(|offers| offers.sort_unstable());
-    band.pair_off(layout.peers().map(|node| (loads[node], node)).collect(), |from, to, gap| {
+    band.balance_pairs(layout.peers().map(|node| (loads[node], node)).collect(), |from, to, gap| {
         let count = |topic, node| of_topics.get(&(topic, node)).copied().unwrap_or(0);
         let offer = |&(rate, at, topic): &(i64, usize, usize), from, to| {
             (tally.leaders[at] == Some(from)).then(|| (rate, Some((at, topic, count(topic, from) > count(topic, to)))))
         };
         let mut quiet: Vec<_> =
             offers.get(&(to, from)).into_iter().flatten().filter_map(|it| offer(it, to, from)).take(CANDIDATES).collect();
-        let limit = most_of(gap) + quiet.last().map_or(0, |(rate, _)| *rate);
+        let limit = max_transfer(gap) + quiet.last().map_or(0, |(rate, _)| *rate);
         let busy = offers.get(&(from, to))?.iter().rev().filter(|(rate, ..)| *rate <= limit);
         let busy: Vec<_> = busy.filter_map(|it| offer(it, from, to)).take(CANDIDATES).collect();
         // A broker with more leaders can transfer one without taking one in return.

@@ -8,7 +8,7 @@
 
 mod balancer;
 mod band;
-mod clearing;
+mod pending_deletes;
 mod cluster;
 mod directories;
 mod even;
@@ -20,7 +20,7 @@ mod moving;
 mod planner;
 mod reasons;
 mod repair;
-mod rest;
+mod converged;
 mod rules;
 pub mod spread;
 #[cfg(test)]
@@ -29,10 +29,10 @@ mod traffic;
 mod volume;
 
 pub use balancer::{Balancer, Event, Round};
-pub use cluster::{Broker, Cluster, Directory, Name, Partition, Stored};
+pub use cluster::{Broker, Cluster, Directory, Name, Partition, StoredReplica};
 pub use layout::Scope;
-pub use planner::{Destination, Move, Plan, Share, plan};
-pub use reasons::{Cause, Hindrance, Measure, Reason, Trouble};
+pub use planner::{Destination, Move, Plan, BrokerLoad, plan};
+pub use reasons::{Cause, PlanProblem, Measure, Reason, ProblemKind};
 pub use rules::{Mode, Rules, Timers, excluded_topics};
 pub use traffic::Meter;
 pub use volume::{DiskLimit, Volume};

@@ -29,9 +29,9 @@ pub const SIDES: [Side; 3] = [LEADER, FOLLOWER, DIRECTORY];
 pub const LISTS: [&str; 2] = [LEADER.replicas, FOLLOWER.replicas];
 
 /// The prefix of the partition number that marks each owner's throttled-replica entries.
-pub const OF_RESIZING: &str = "0";
-pub const OF_REBALANCING: &str = "00";
-pub const OF_CONTROLLER: &str = "000";
+pub const RESIZE_MARK: &str = "0";
+pub const REBALANCE_MARK: &str = "00";
+pub const CONTROLLER_MARK: &str = "000";
 
 /// Returns the leading zeros of a number.
 pub fn mark(number: &str) -> &str {

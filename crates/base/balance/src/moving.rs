@@ -2,32 +2,32 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{Cluster, Directory, Name, Partition, Stored};
+use crate::cluster::{Cluster, Directory, Name, Partition, StoredReplica};
 use crate::layout::Layout;
 use crate::planner::{Destination, Move};
 use crate::reasons::{Cause, Reason};
-use crate::volume::{self, BRIM};
+use crate::volume::{self, MAX_PERCENT};
 
 /// The limit on concurrent moves, which keeps throttled replica lists within the config size.
-const AT_ONCE: usize = 500;
+const MAX_MOVES: usize = 500;
 
-/// The concurrency slots that a move uses. A move of at most `QUICK` bytes uses only one.
-const SEATS_OF_A_COPY: usize = 20;
-const QUICK: u64 = 1 << 20;
+/// The concurrency slots that a move uses. A move of at most `SMALL_BYTES` bytes uses only one.
+const SLOTS_PER_MOVE: usize = 20;
+const SMALL_BYTES: u64 = 1 << 20;
 
 /// A copy is cancelled when its volume is fuller than this, in percent.
-const OVERFLOWING: i64 = 97;
+const CANCEL_PERCENT: i64 = 97;
 
 /// Limits the number of concurrent moves per sending and receiving broker.
-pub(crate) struct Seats {
+pub(crate) struct MoveSlots {
     of_broker: usize,
     moves: usize,
     taken: BTreeMap<i32, usize>,
 }
 
-impl Seats {
-    pub(crate) fn new(max_moves: usize) -> Seats {
-        Seats { of_broker: max_moves * SEATS_OF_A_COPY, moves: 0, taken: BTreeMap::new() }
+impl MoveSlots {
+    pub(crate) fn new(max_moves: usize) -> MoveSlots {
+        MoveSlots { of_broker: max_moves * SLOTS_PER_MOVE, moves: 0, taken: BTreeMap::new() }
     }
 
     fn brokers(one: &Move, leader: Option<i32>) -> impl Iterator<Item = i32> {
@@ -40,63 +40,63 @@ impl Seats {
     }
 
     pub(crate) fn are_free(&self, one: &Move, leader: Option<i32>) -> bool {
-        self.moves < AT_ONCE && Seats::brokers(one, leader).all(|id| self.taken.get(&id).is_none_or(|taken| *taken < self.of_broker))
+        self.moves < MAX_MOVES && MoveSlots::brokers(one, leader).all(|id| self.taken.get(&id).is_none_or(|taken| *taken < self.of_broker))
     }
 
     /// `size` is `None` if it is not known.
     pub(crate) fn take(&mut self, one: &Move, leader: Option<i32>, size: Option<u64>) {
         self.moves += 1;
-        for id in Seats::brokers(one, leader) {
-            *self.taken.entry(id).or_default() += if size.is_some_and(|size| size <= QUICK) { 1 } else { SEATS_OF_A_COPY };
+        for id in MoveSlots::brokers(one, leader) {
+            *self.taken.entry(id).or_default() += if size.is_some_and(|size| size <= SMALL_BYTES) { 1 } else { SLOTS_PER_MOVE };
         }
     }
 }
 
-pub(crate) enum Obstacle {
-    Passing(Cause),
-    Lasting(Cause),
+pub(crate) enum Blocker {
+    Temporary(Cause),
+    Permanent(Cause),
 }
 
 /// Returns the volumes that a planned move will fill, or why it may not begin now.
-pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Vec<usize>, Obstacle> {
+pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Vec<usize>, Blocker> {
     let (cluster, partition) = (layout.cluster, &layout.cluster.partitions[at]);
     if partition.replicas != one.from || partition.target.is_some() {
-        return Err(Obstacle::Lasting(Cause::Changed));
+        return Err(Blocker::Permanent(Cause::Changed));
     }
     if let Some(id) = returned(cluster, partition, one) {
-        return Err(Obstacle::Lasting(Cause::Returned(id)));
+        return Err(Blocker::Permanent(Cause::Returned(id)));
     }
     match layout.pause.filter(|_| layout.has_too_many_down || one.reason >= Reason::Racks) {
-        Some(cause @ Cause::Silent(_)) => return Err(Obstacle::Passing(cause)),
-        Some(cause) => return Err(Obstacle::Lasting(cause)),
+        Some(cause @ Cause::Silent(_)) => return Err(Blocker::Temporary(cause)),
+        Some(cause) => return Err(Blocker::Permanent(cause)),
         None => {}
     }
     let mut volumes = Vec::new();
     for Destination { broker, directory } in &one.copies {
         let node =
-            layout.nodes.get(layout.node(*broker)).filter(|node| node.id == *broker).ok_or(Obstacle::Lasting(Cause::Down(*broker)))?;
+            layout.nodes.get(layout.node(*broker)).filter(|node| node.id == *broker).ok_or(Blocker::Permanent(Cause::Down(*broker)))?;
         if let Some(cause @ (Cause::Down(_) | Cause::Cordoned(_))) = node.obstacle {
-            return Err(Obstacle::Lasting(cause));
+            return Err(Blocker::Permanent(cause));
         }
         // The plan relies on space that other moves may not have freed yet.
         let takes = |volume: &usize| {
             let space = &layout.spaces[*volume];
             let is_meant = directory.as_ref().is_none_or(|path| space.directories.iter().any(|it| it.path == *path && !it.is_cordoned));
-            let room = space.room(if one.reason.is_healing() { BRIM } else { layout.disk_limit.full() });
+            let room = space.room(if one.reason.is_healing() { MAX_PERCENT } else { layout.disk_limit.full() });
             is_meant && space.is_open && (space.capacity == 0 || room - space.leaving >= layout.parts[at].size)
         };
-        volumes.push(node.volumes.iter().copied().find(takes).ok_or(Obstacle::Passing(Cause::NoRoom))?);
+        volumes.push(node.volumes.iter().copied().find(takes).ok_or(Blocker::Temporary(Cause::NoRoom))?);
     }
     let bar = if one.reason.is_healing() {
-        layout.bars_healing(at)
+        layout.repair_blocker(at)
     } else if one.copies.is_empty() {
-        layout.bars_reordering(at)
+        layout.reorder_blocker(at)
     } else if one.copies.iter().all(|it| one.from.contains(&it.broker)) {
-        layout.bars_shifting(at)
+        layout.dir_move_blocker(at)
     } else {
-        layout.bars_moving(at)
+        layout.move_blocker(at)
     };
-    bar.map_or(Ok(volumes), |cause| Err(Obstacle::Passing(cause)))
+    bar.map_or(Ok(volumes), |cause| Err(Blocker::Temporary(cause)))
 }
 
 fn returned(cluster: &Cluster, partition: &Partition, one: &Move) -> Option<i32> {
@@ -104,7 +104,7 @@ fn returned(cluster: &Cluster, partition: &Partition, one: &Move) -> Option<i32>
 }
 
 /// Returns the partially copied replica on the destination broker.
-fn arrived<'a>(cluster: &'a Cluster, at: usize, one: &Move, copy: &Destination) -> Option<(&'a Directory, &'a Stored)> {
+fn arrived<'a>(cluster: &'a Cluster, at: usize, one: &Move, copy: &Destination) -> Option<(&'a Directory, &'a StoredReplica)> {
     let is_meant = |it: &&Directory| !one.from.contains(&copy.broker) || copy.directory.as_ref() == Some(&it.path);
     let mut directories = cluster.directories(copy.broker).iter().filter(is_meant);
     directories.find_map(|it| Some((it, it.replicas.iter().find(|stored| stored.partition == at)?)))
@@ -122,7 +122,7 @@ pub(crate) fn may_cancel(cluster: &Cluster, partition: &Partition) -> bool {
 
 /// Returns the source directory of each log directory move. Moving the replica back there cancels
 /// the move, unless that directory is cordoned.
-pub(crate) fn ways_back(cluster: &Cluster, at: usize, one: &Move) -> Vec<(Name, i32, String)> {
+pub(crate) fn source_dirs(cluster: &Cluster, at: usize, one: &Move) -> Vec<(Name, i32, String)> {
     let shifts = one.copies.iter().filter(|copy| arrived(cluster, at, one, copy).is_some_and(|(_, stored)| stored.is_future));
     let way_back = |copy: &Destination| {
         let has_replica = |it: &&Directory| it.replicas.iter().any(|stored| stored.partition == at && !stored.is_future);
@@ -143,7 +143,7 @@ pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move) -> Option<
             let (directory, _) = arrived(cluster, at, one, copy).filter(|(_, stored)| is_new(copy) || stored.is_future)?;
             let volumes = volume::volumes(cluster.directories(copy.broker));
             let (volume, _) = volumes.iter().find(|(_, members)| members.iter().any(|it| it.path == directory.path))?;
-            (volume.room_up_to(OVERFLOWING) < 0).then_some(Cause::Full(copy.broker))
+            (volume.room_up_to(CANCEL_PERCENT) < 0).then_some(Cause::Full(copy.broker))
         }
     };
     let failed = one.copies.iter().find_map(failure);
@@ -153,34 +153,34 @@ pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move) -> Option<
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub(crate) enum MoveStage {
     Copying,
     /// The replicas are in place, and the preferred one does not lead yet.
     Electing,
     Done,
     /// The move is neither running nor done, possibly because the metadata is stale.
-    Astray(Cause),
+    Missing(Cause),
 }
 
-pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> Stage {
+pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> MoveStage {
     let partition = &cluster.partitions[at];
     match &partition.target {
-        Some(target) if *target == one.to => return Stage::Copying,
+        Some(target) if *target == one.to => return MoveStage::Copying,
         None if partition.replicas == one.to => {}
-        _ => return Stage::Astray(Cause::Changed),
+        _ => return MoveStage::Missing(Cause::Changed),
     }
     for copy in one.copies.iter().filter(|it| one.from.contains(&it.broker)) {
         match arrived(cluster, at, one, copy) {
-            Some((_, stored)) if stored.is_future => return Stage::Copying,
+            Some((_, stored)) if stored.is_future => return MoveStage::Copying,
             Some(_) => {}
-            None if !cluster.is_running(copy.broker) => return Stage::Astray(Cause::Down(copy.broker)),
-            None if cluster.directories(copy.broker).is_empty() => return Stage::Copying,
-            None => return Stage::Astray(Cause::Changed),
+            None if !cluster.is_running(copy.broker) => return MoveStage::Missing(Cause::Down(copy.broker)),
+            None if cluster.directories(copy.broker).is_empty() => return MoveStage::Copying,
+            None => return MoveStage::Missing(Cause::Changed),
         }
     }
     // Only a replica in the ISR is ever elected.
     let preferred = one.to.first().copied().filter(|id| partition.isr.contains(id) && cluster.loss(partition, *id).is_none());
-    if preferred.is_some() && partition.leader != preferred { Stage::Electing } else { Stage::Done }
+    if preferred.is_some() && partition.leader != preferred { MoveStage::Electing } else { MoveStage::Done }
 }
 
 /// Returns the running moves whose throttle configs have the balancer's marker.

@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::SharedSort;
 
-use crate::band::{Band, Gate, ONE};
+use crate::band::{Band, Threshold, UNIT_WEIGHT};
 use crate::cluster::{Cluster, Name};
 use crate::layout::{Layout, Scope};
-use crate::reasons::{Cause, Hindrance, Measure, Reason, Trouble};
+use crate::reasons::{Cause, PlanProblem, Measure, Reason, ProblemKind};
 use crate::{directories, even, leaders, repair};
 
 /// The maximum number of passes over all steps. Few clusters need more than three.
-const PASSES: usize = 16;
+const MAX_PASSES: usize = 16;
 
 /// A change of one partition. If `to` equals `from` and nothing is copied, it is only an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,13 +61,13 @@ impl Move {
 
 /// A broker's load before and after a plan.
 #[derive(Clone, Debug)]
-pub struct Share {
+pub struct BrokerLoad {
     pub broker: i32,
     is_peer: bool,
     loads: BTreeMap<Measure, [i64; 2]>,
 }
 
-impl Share {
+impl BrokerLoad {
     /// Returns the load before and after, in bytes, bytes a second or as a count.
     pub fn load(&self, measure: Measure) -> [u64; 2] {
         self.loads.get(&measure).copied().unwrap_or_default().map(|load| (load / unit(measure)).unsigned_abs())
@@ -75,26 +75,26 @@ impl Share {
 }
 
 fn unit(measure: Measure) -> i64 {
-    if matches!(measure, Measure::Leaders | Measure::Replicas) { ONE } else { 1 }
+    if matches!(measure, Measure::Leaders | Measure::Replicas) { UNIT_WEIGHT } else { 1 }
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     /// The most urgent come first.
     pub moves: Vec<Move>,
-    pub hindrances: Vec<Hindrance>,
+    pub problems: Vec<PlanProblem>,
     /// Each broker's load before and after the plan. Both treat running moves as done.
-    pub shares: Vec<Share>,
+    pub shares: Vec<BrokerLoad>,
     /// The metrics that the plan balances.
     pub(crate) evened: BTreeSet<Measure>,
 }
 
 impl Plan {
     /// Returns the mean of a measure, and the brokers that are far from it and that the plan helps.
-    pub fn skewed(&self, measure: Measure) -> (f64, Vec<&Share>) {
+    pub fn skewed(&self, measure: Measure) -> (f64, Vec<&BrokerLoad>) {
         let peers = || self.shares.iter().filter(|it| it.is_peer).filter_map(|it| Some((it, *it.loads.get(&measure)?)));
         let mean = Band::of(measure, peers().map(|(_, [before, _])| before)).mean;
-        let helped = peers().filter(|(_, [before, after])| Gate::Far.is_worth(measure, mean, *before, *after));
+        let helped = peers().filter(|(_, [before, after])| Threshold::High.is_worth(measure, mean, *before, *after));
         (mean as f64 / unit(measure) as f64, helped.map(|(share, _)| share).collect())
     }
 }
@@ -107,35 +107,35 @@ fn loads(layout: &Layout<'_>, measure: Measure, elects: bool) -> Vec<i64> {
 }
 
 /// Returns the loads of the brokers and their mean, if a broker is skewed.
-fn skew(layout: &Layout<'_>, measure: Measure, gate: Gate) -> Option<(Vec<i64>, i64)> {
+fn skew(layout: &Layout<'_>, measure: Measure, gate: Threshold) -> Option<(Vec<i64>, i64)> {
     let loads = loads(layout, measure, true);
     let mean = Band::of(measure, layout.peers().map(|node| loads[node])).mean;
     layout.peers().any(|node| gate.is_skewed(measure, mean, loads[node])).then_some((loads, mean))
 }
 
 /// Balances a metric if that has already started, or if a dry run shows enough gain.
-fn even_out(layout: &mut Layout<'_>, measure: Measure, gate: &mut Gate) {
+fn rebalance(layout: &mut Layout<'_>, measure: Measure, gate: &mut Threshold) {
     let step = |layout: &mut Layout<'_>| match measure {
         Measure::LeaderTraffic => leaders::even_traffic(layout),
         _ => even::even(layout, measure),
     };
     match *gate {
-        Gate::Shut => {}
-        Gate::Open => step(layout),
-        Gate::Far | Gate::Near => {
+        Threshold::Off => {}
+        Threshold::Active => step(layout),
+        Threshold::High | Threshold::Low => {
             let Some((before, mean)) = skew(layout, measure, *gate) else { return };
             let mut trial = layout.clone();
             step(&mut trial);
             let after = loads(&trial, measure, true);
             if layout.peers().any(|node| gate.is_worth(measure, mean, before[node], after[node])) {
-                (*layout, *gate) = (trial, Gate::Open);
+                (*layout, *gate) = (trial, Threshold::Active);
             }
         }
     }
 }
 
 fn repeat(layout: &mut Layout<'_>, mut pass: impl FnMut(&mut Layout<'_>)) {
-    for _ in 0..PASSES {
+    for _ in 0..MAX_PASSES {
         let before = layout.changes;
         pass(layout);
         if layout.changes == before {
@@ -144,39 +144,39 @@ fn repeat(layout: &mut Layout<'_>, mut pass: impl FnMut(&mut Layout<'_>)) {
     }
 }
 
-const OF_REPLICAS: [Measure; 3] = [Measure::Bytes, Measure::Traffic, Measure::Replicas];
-const OF_LEADERS: [Measure; 2] = [Measure::Leaders, Measure::LeaderTraffic];
+const REPLICA_MEASURES: [Measure; 3] = [Measure::Bytes, Measure::Traffic, Measure::Replicas];
+const LEADER_MEASURES: [Measure; 2] = [Measure::Leaders, Measure::LeaderTraffic];
 
 pub fn plan(cluster: &Cluster, scope: &Scope) -> Plan {
     let mut layout = Layout::new(cluster, scope);
-    let of_leaders = OF_LEADERS.map(|measure| (measure, leaders::present_loads(&layout, measure)));
-    let before: Vec<_> = OF_REPLICAS.iter().map(|measure| (*measure, loads(&layout, *measure, false))).chain(of_leaders).collect();
+    let of_leaders = LEADER_MEASURES.map(|measure| (measure, leaders::present_loads(&layout, measure)));
+    let before: Vec<_> = REPLICA_MEASURES.iter().map(|measure| (*measure, loads(&layout, *measure, false))).chain(of_leaders).collect();
     let is_paused = layout.pause.is_some();
 
-    let mut left = repair::Left::new();
+    let mut left = repair::Unfixed::new();
     if !scope.is_leaders_only {
-        let mut gates = OF_REPLICAS.map(|measure| scope.gate(measure));
+        let mut gates = REPLICA_MEASURES.map(|measure| scope.gate(measure));
         repeat(&mut layout, |layout| {
             left = repair::heal(layout, scope);
-            left.append(&mut repair::relieve(layout, scope));
+            left.append(&mut repair::free_disk_space(layout, scope));
             if is_paused {
                 return;
             }
             left.append(&mut repair::spread_over_racks(layout));
             let [bytes, traffic, replicas] = &mut gates;
-            even_out(layout, Measure::Bytes, bytes);
-            even_out(layout, Measure::Traffic, traffic);
+            rebalance(layout, Measure::Bytes, bytes);
+            rebalance(layout, Measure::Traffic, traffic);
             // Otherwise a new broker with its share of bytes would get none of the small topics.
-            if (*bytes, *replicas) == (Gate::Open, Gate::Far) {
-                *replicas = Gate::Near;
+            if (*bytes, *replicas) == (Threshold::Active, Threshold::High) {
+                *replicas = Threshold::Low;
             }
-            even_out(layout, Measure::Replicas, replicas);
-            if scope.gate(Measure::Directories) != Gate::Shut {
+            rebalance(layout, Measure::Replicas, replicas);
+            if scope.gate(Measure::Directories) != Threshold::Off {
                 directories::even(layout, scope.gate(Measure::Directories));
             }
         });
-        for measure in OF_REPLICAS.into_iter().filter(|it| !is_paused && scope.gate(*it) != Gate::Shut) {
-            match skew(&layout, measure, Gate::Far).map(|_| even::obstacle(&layout, measure)) {
+        for measure in REPLICA_MEASURES.into_iter().filter(|it| !is_paused && scope.gate(*it) != Threshold::Off) {
+            match skew(&layout, measure, Threshold::High).map(|_| even::obstacle(&layout, measure)) {
                 Some(Some((cause, partitions))) => left.extend(partitions.into_iter().map(|at| (Reason::Skew(measure), cause, Some(at)))),
                 // A broker with large partitions is expected to have fewer replicas.
                 Some(None) if measure != Measure::Replicas => left.push((Reason::Skew(measure), Cause::NoFit, None)),
@@ -185,12 +185,12 @@ pub fn plan(cluster: &Cluster, scope: &Scope) -> Plan {
         }
     }
     // Leaders are planned last, on the replicas as they will be, although they change first.
-    let elects = !is_paused && scope.gate(Measure::Leaders) != Gate::Shut;
+    let elects = !is_paused && scope.gate(Measure::Leaders) != Threshold::Off;
     if elects {
         let mut gate = scope.gate(Measure::LeaderTraffic);
         repeat(&mut layout, |layout| {
             leaders::even_counts(layout);
-            even_out(layout, Measure::LeaderTraffic, &mut gate);
+            rebalance(layout, Measure::LeaderTraffic, &mut gate);
         });
     }
 
@@ -204,14 +204,14 @@ pub fn plan(cluster: &Cluster, scope: &Scope) -> Plan {
         evened.extend(if let Some(Reason::Skew(measure)) = part.copied_for { Some(measure) } else { None });
     }
     evened.extend(moves.iter().any(|(_, it)| it.reason == Reason::Election).then_some(Measure::Leaders));
-    let mut shares: Vec<Share> =
-        layout.nodes.iter().map(|it| Share { broker: it.id, is_peer: it.obstacle.is_none(), loads: BTreeMap::new() }).collect();
+    let mut shares: Vec<BrokerLoad> =
+        layout.nodes.iter().map(|it| BrokerLoad { broker: it.id, is_peer: it.obstacle.is_none(), loads: BTreeMap::new() }).collect();
     for (measure, before) in before {
         for ((share, before), after) in shares.iter_mut().zip(before).zip(loads(&layout, measure, elects)) {
             share.loads.insert(measure, [before, after]);
         }
     }
-    Plan { moves: moves.into_iter().map(|(_, it)| it).collect(), hindrances: hindrances(&layout, left), shares, evened }
+    Plan { moves: moves.into_iter().map(|(_, it)| it).collect(), problems: problems(&layout, left), shares, evened }
 }
 
 /// Returns the move from a partition's current to its planned state, if they differ.
@@ -243,17 +243,17 @@ fn change(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
     Some(Move { name: partition.name.clone(), from: partition.replicas.clone(), to, copies, reason, size: partition.size, lost })
 }
 
-fn hindrances(layout: &Layout<'_>, left: repair::Left) -> Vec<Hindrance> {
-    let mut all: BTreeMap<(Trouble, Cause), Option<(usize, usize)>> = BTreeMap::new();
+fn problems(layout: &Layout<'_>, left: repair::Unfixed) -> Vec<PlanProblem> {
+    let mut all: BTreeMap<(ProblemKind, Cause), Option<(usize, usize)>> = BTreeMap::new();
     for (reason, cause, at) in left {
-        let partitions = all.entry((Trouble::Unmended(reason), cause)).or_default();
+        let partitions = all.entry((ProblemKind::Unfixed(reason), cause)).or_default();
         if let Some(at) = at {
             *partitions = Some(partitions.map_or((1, at), |(count, first)| (count + 1, first.min(at))));
         }
     }
-    all.extend(layout.pause.map(|cause| ((Trouble::Paused, cause), None)));
+    all.extend(layout.pause.map(|cause| ((ProblemKind::Paused, cause), None)));
     let left_out = layout.nodes.iter().filter_map(|node| node.obstacle).filter(|it| !matches!(it, Cause::Down(_) | Cause::Silent(_)));
-    all.extend(left_out.map(|cause| ((Trouble::LeftOut, cause), None)));
+    all.extend(left_out.map(|cause| ((ProblemKind::LeftOut, cause), None)));
     let named = |(count, first): (usize, usize)| (count, layout.cluster.partitions[first].name.to_string());
-    all.into_iter().map(|((trouble, cause), partitions)| Hindrance { trouble, cause, partitions: partitions.map(named) }).collect()
+    all.into_iter().map(|((trouble, cause), partitions)| PlanProblem { trouble, cause, partitions: partitions.map(named) }).collect()
 }

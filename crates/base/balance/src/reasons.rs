@@ -101,7 +101,7 @@ pub enum Cause {
     ThrottlesAll,
     Unreadable,
     Refused,
-    Resting,
+    Cooldown,
     Excluded,
     NoBroker,
     NoRoom,
@@ -146,7 +146,7 @@ impl Cause {
             }
             Cause::Unreadable => ("unreadable", "the topic's configs cannot be read", "use a login that has DescribeConfigs on it"),
             Cause::Refused => ("refused", "the last try has failed", "it is tried again after a minute"),
-            Cause::Resting => ("resting", "a partition moves at most once in 6 hours", ""),
+            Cause::Cooldown => ("resting", "a partition moves at most once in 6 hours", ""),
             Cause::Excluded => ("excluded", "the topic is excluded", ""),
             Cause::NoBroker => ("noBroker", "no other broker can take a replica", "add a broker, or uncordon one"),
             Cause::NoRoom => ("noRoom", "no other volume has enough room", "add space or a broker, or lower retention"),
@@ -199,50 +199,50 @@ impl fmt::Display for Cause {
 
 /// A problem that a plan leaves unfixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trouble {
+pub enum ProblemKind {
     /// A move is needed for this reason, but is not possible.
-    Unmended(Reason),
+    Unfixed(Reason),
     /// Rack, leader and load balancing were skipped.
     Paused,
     /// A broker gets no share of the load.
     LeftOut,
 }
 
-impl Trouble {
+impl ProblemKind {
     /// Returns the machine-readable name.
     pub fn kind(self) -> &'static str {
         match self {
-            Trouble::Unmended(reason) => reason.kind(),
-            Trouble::Paused => "paused",
-            Trouble::LeftOut => "leftOut",
+            ProblemKind::Unfixed(reason) => reason.kind(),
+            ProblemKind::Paused => "paused",
+            ProblemKind::LeftOut => "leftOut",
         }
     }
 
     /// Returns whether it is more than an uneven load.
     pub fn is_serious(self) -> bool {
-        !matches!(self, Trouble::Unmended(Reason::Skew(_)) | Trouble::LeftOut)
+        !matches!(self, ProblemKind::Unfixed(Reason::Skew(_)) | ProblemKind::LeftOut)
     }
 }
 
 /// A problem that the plan cannot fix, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hindrance {
-    pub trouble: Trouble,
+pub struct PlanProblem {
+    pub trouble: ProblemKind,
     pub cause: Cause,
     /// The number of partitions to which the cause applies, and the first of them.
     pub partitions: Option<(usize, String)>,
 }
 
-impl fmt::Display for Hindrance {
+impl fmt::Display for PlanProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.trouble {
-            Trouble::Unmended(Reason::BrokerDown(id)) => write!(f, "broker {id} is down, and its replicas are not replaced"),
-            Trouble::Unmended(Reason::DiskFailed(id)) => write!(f, "broker {id} has replicas offline, and they are not replaced"),
-            Trouble::Unmended(Reason::VolumeFull(id)) => write!(f, "a volume of broker {id} stays too full"),
-            Trouble::Unmended(Reason::Racks) => f.write_str("partitions stay unevenly spread over the racks"),
-            Trouble::Unmended(Reason::Skew(measure)) => write!(f, "the brokers stay uneven in {measure}"),
-            Trouble::Unmended(Reason::Election | Reason::Resumed) | Trouble::Paused => f.write_str("nothing is evened out"),
-            Trouble::LeftOut => f.write_str("a broker is left out"),
+            ProblemKind::Unfixed(Reason::BrokerDown(id)) => write!(f, "broker {id} is down, and its replicas are not replaced"),
+            ProblemKind::Unfixed(Reason::DiskFailed(id)) => write!(f, "broker {id} has replicas offline, and they are not replaced"),
+            ProblemKind::Unfixed(Reason::VolumeFull(id)) => write!(f, "a volume of broker {id} stays too full"),
+            ProblemKind::Unfixed(Reason::Racks) => f.write_str("partitions stay unevenly spread over the racks"),
+            ProblemKind::Unfixed(Reason::Skew(measure)) => write!(f, "the brokers stay uneven in {measure}"),
+            ProblemKind::Unfixed(Reason::Election | Reason::Resumed) | ProblemKind::Paused => f.write_str("nothing is evened out"),
+            ProblemKind::LeftOut => f.write_str("a broker is left out"),
         }?;
         write!(f, ", because {}", self.cause)?;
         match &self.partitions {

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 
 use ottla_wire::internal::SharedSort;
 
-use crate::band::TINY;
+use crate::band::TINY_BYTES;
 use crate::layout::{Layout, Scope};
 use crate::reasons::{Cause, Measure, Reason};
-use crate::volume::BRIM;
+use crate::volume::MAX_PERCENT;
 
 /// Each unfixed problem, its cause, and the affected partition, if any.
-pub(crate) type Left = Vec<(Reason, Cause, Option<usize>)>;
+pub(crate) type Unfixed = Vec<(Reason, Cause, Option<usize>)>;
 
 /// Returns the load by which a broker is chosen for a partition.
 fn load(layout: &Layout<'_>, at: usize, node: usize) -> i64 {
@@ -20,7 +20,7 @@ fn load(layout: &Layout<'_>, at: usize, node: usize) -> i64 {
 }
 
 /// Replaces the replicas on dead brokers and failed disks.
-pub(crate) fn heal(layout: &mut Layout<'_>, scope: &Scope) -> Left {
+pub(crate) fn heal(layout: &mut Layout<'_>, scope: &Scope) -> Unfixed {
     let cluster = layout.cluster;
     let mut lost = Vec::new();
     for at in (0..layout.parts.len()).filter(|at| layout.parts[*at].out_of_sync > 0) {
@@ -28,11 +28,11 @@ pub(crate) fn heal(layout: &mut Layout<'_>, scope: &Scope) -> Left {
     }
     // Partitions with the smallest ISR get space first, then large ones, so small ones fill gaps.
     lost.shared_sort_by_key(|(at, ..)| (cluster.partitions[*at].isr.len(), Reverse(layout.parts[*at].size)));
-    let mut left = Left::new();
+    let mut left = Unfixed::new();
     for (at, from, reason) in lost {
         let wait =
             if layout.has_too_many_down { Some(Cause::TooManyDown) } else { (!scope.due.contains(&reason)).then_some(Cause::Waiting) };
-        match wait.or(layout.bars_healing(at)).map_or_else(|| replacement(layout, scope, at, from), Err) {
+        match wait.or(layout.repair_blocker(at)).map_or_else(|| replacement(layout, scope, at, from), Err) {
             Ok(volume) => {
                 layout.relocate(at, from, volume, reason);
                 layout.parts[at].out_of_sync -= 1;
@@ -55,17 +55,17 @@ fn replacement(layout: &Layout<'_>, scope: &Scope, at: usize, from: usize) -> Re
     candidates.peek().ok_or(Cause::NoBroker)?;
     let rank = |node: usize| {
         let roomy = layout.volume_for(at, node, layout.disk_limit.full());
-        let volume = roomy.or_else(|| layout.volume_for(at, node, BRIM))?;
-        let crowd = layout.crowd(at, from, layout.nodes[node].rack);
+        let volume = roomy.or_else(|| layout.volume_for(at, node, MAX_PERCENT))?;
+        let rack_count = layout.rack_count(at, from, layout.nodes[node].rack);
         let has_refused = scope.refusing.contains(&(partition.name.clone(), layout.nodes[node].id));
-        Some((has_refused, layout.nodes[node].obstacle.is_some(), roomy.is_none(), crowd, load(layout, at, node), volume))
+        Some((has_refused, layout.nodes[node].obstacle.is_some(), roomy.is_none(), rack_count, load(layout, at, node), volume))
     };
     candidates.filter_map(rank).min().map(|(.., volume)| volume).ok_or(Cause::NoRoom)
 }
 
 /// Returns the best volume on another broker, in a rack that has at most `most` other replicas.
-fn elsewhere(layout: &Layout<'_>, at: usize, from: usize, most: usize) -> Result<usize, Cause> {
-    layout.bars_moving(at).map_or(Ok(()), Err)?;
+fn other_broker_volume(layout: &Layout<'_>, at: usize, from: usize, most: usize) -> Result<usize, Cause> {
+    layout.move_blocker(at).map_or(Ok(()), Err)?;
     let offline = &layout.cluster.partitions[at].offline;
     let (mut best, mut cause) = (None, Cause::NoBroker);
     for node in layout.peers() {
@@ -73,10 +73,10 @@ fn elsewhere(layout: &Layout<'_>, at: usize, from: usize, most: usize) -> Result
         if best.is_some_and(|best| best < (0, load, 0)) || layout.holds(at, node) || offline.contains(&layout.nodes[node].id) {
             continue;
         }
-        let crowd = layout.crowd(at, from, layout.nodes[node].rack);
-        match layout.volume_for(at, node, layout.disk_limit.relieved()) {
-            Some(_) if crowd > most => cause = Cause::Racks,
-            Some(volume) => best = Some(best.map_or((crowd, load, volume), |best| (crowd, load, volume).min(best))),
+        let rack_count = layout.rack_count(at, from, layout.nodes[node].rack);
+        match layout.volume_for(at, node, layout.disk_limit.target_percent()) {
+            Some(_) if rack_count > most => cause = Cause::Racks,
+            Some(volume) => best = Some(best.map_or((rack_count, load, volume), |best| (rack_count, load, volume).min(best))),
             None if cause == Cause::NoBroker => cause = Cause::NoRoom,
             None => {}
         }
@@ -85,11 +85,11 @@ fn elsewhere(layout: &Layout<'_>, at: usize, from: usize, most: usize) -> Result
 }
 
 /// Moves replicas off the volumes that are too full: first to other volumes of the same broker.
-pub(crate) fn relieve(layout: &mut Layout<'_>, scope: &Scope) -> Left {
-    let mut left = Left::new();
+pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &Scope) -> Unfixed {
+    let mut left = Unfixed::new();
     for volume in 0..layout.spaces.len() {
         let from = layout.spaces[volume].node;
-        let limit = if scope.relieving.contains(&layout.nodes[from].id) { layout.disk_limit.relieved() } else { layout.disk_limit.full() };
+        let limit = if scope.freeing_space.contains(&layout.nodes[from].id) { layout.disk_limit.target_percent() } else { layout.disk_limit.full() };
         if layout.spaces[volume].room(limit) >= 0 {
             continue;
         }
@@ -99,22 +99,22 @@ pub(crate) fn relieve(layout: &mut Layout<'_>, scope: &Scope) -> Left {
             continue;
         }
         let mut held: Vec<usize> = (0..layout.parts.len()).filter(|at| layout.places(*at).contains(&volume)).collect();
-        held.retain(|at| layout.parts[*at].size > TINY);
+        held.retain(|at| layout.parts[*at].size > TINY_BYTES);
         held.shared_sort_by_key(|at| layout.parts[*at].size);
         let mut obstacle = None;
         for is_local in [true, false] {
             // Move the largest replicas that do not overshoot, then the smallest that suffices.
             for (at, may_exceed) in held.iter().rev().map(|at| (*at, false)).chain(held.iter().map(|at| (*at, true))) {
-                let excess = -layout.spaces[volume].room(layout.disk_limit.relieved());
+                let excess = -layout.spaces[volume].room(layout.disk_limit.target_percent());
                 if excess <= 0 || (layout.parts[at].size > excess && !may_exceed) || !layout.places(at).contains(&volume) {
                     continue;
                 }
                 let found = if is_local {
                     layout
-                        .bars_shifting(at)
-                        .map_or_else(|| layout.volume_for(at, from, layout.disk_limit.relieved()).ok_or(Cause::NoRoom), Err)
+                        .dir_move_blocker(at)
+                        .map_or_else(|| layout.volume_for(at, from, layout.disk_limit.target_percent()).ok_or(Cause::NoRoom), Err)
                 } else {
-                    elsewhere(layout, at, from, layout.crowd(at, from, layout.nodes[from].rack))
+                    other_broker_volume(layout, at, from, layout.rack_count(at, from, layout.nodes[from].rack))
                 };
                 match found {
                     Ok(target) => layout.relocate(at, from, target, reason),
@@ -130,22 +130,22 @@ pub(crate) fn relieve(layout: &mut Layout<'_>, scope: &Scope) -> Left {
 }
 
 /// Moves replicas until no rack has two more of a partition than a rack that could take one.
-pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> Left {
+pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> Unfixed {
     let racks: BTreeSet<usize> = layout.peers().filter_map(|node| layout.nodes[node].rack).collect();
-    let mut left = Left::new();
+    let mut left = Unfixed::new();
     for at in 0..if racks.is_empty() { 0 } else { layout.parts.len() } {
         loop {
-            let crowd = |node: usize| layout.crowd(at, node, layout.nodes[node].rack);
-            let mut crowded: Vec<usize> = layout.holders(at).filter(|node| crowd(*node) > 0).collect();
-            crowded.retain(|from| racks.iter().any(|rack| layout.crowd(at, *from, Some(*rack)) < crowd(*from)));
-            let Some(from) = crowded.into_iter().max_by_key(|node| (crowd(*node), load(layout, at, *node))) else { break };
-            let most = crowd(from) - 1;
-            match elsewhere(layout, at, from, most) {
+            let rack_count = |node: usize| layout.rack_count(at, node, layout.nodes[node].rack);
+            let mut crowded: Vec<usize> = layout.holders(at).filter(|node| rack_count(*node) > 0).collect();
+            crowded.retain(|from| racks.iter().any(|rack| layout.rack_count(at, *from, Some(*rack)) < rack_count(*from)));
+            let Some(from) = crowded.into_iter().max_by_key(|node| (rack_count(*node), load(layout, at, *node))) else { break };
+            let most = rack_count(from) - 1;
+            match other_broker_volume(layout, at, from, most) {
                 Ok(volume) => layout.relocate(at, from, volume, Reason::Racks),
                 Err(_) => {
-                    let is_better = |node: usize| !layout.holds(at, node) && layout.crowd(at, from, layout.nodes[node].rack) <= most;
+                    let is_better = |node: usize| !layout.holds(at, node) && layout.rack_count(at, from, layout.nodes[node].rack) <= most;
                     if layout.peers().any(is_better) {
-                        left.push((Reason::Racks, layout.bars_moving(at).unwrap_or(Cause::NoRoom), Some(at)));
+                        left.push((Reason::Racks, layout.move_blocker(at).unwrap_or(Cause::NoRoom), Some(at)));
                     }
                     break;
                 }

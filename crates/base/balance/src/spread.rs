@@ -69,7 +69,7 @@ pub type Brokers = BTreeMap<i32, Broker>;
 
 /// The requirements for the new replicas.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Wish {
+pub struct PlacementGoal {
     /// `None` keeps each partition's current number of replicas.
     pub replication_factor: Option<usize>,
     /// Whether all brokers should have the same load, even if that moves replicas that could stay.
@@ -104,7 +104,7 @@ struct Load {
     /// The weight of its replicas, by measure.
     weights: [u64; 2],
     /// The number of partitions of which it is the preferred leader.
-    firsts: usize,
+    leader_count: usize,
 }
 
 impl Load {
@@ -116,7 +116,7 @@ impl Load {
 /// How much load one move may shift between two brokers. The first limit never takes a broker past
 /// the mean, so no move has to be compensated. The others handle large partitions.
 #[derive(Clone, Copy)]
-enum Step {
+enum StepLimit {
     UpToMean,
     HalfOfGap,
     MostOfGap,
@@ -138,7 +138,7 @@ pub fn spread<K: Clone + Ord>(
     others: &Assignment<K>,
     sizes: &BTreeMap<K, u64>,
     brokers: &Brokers,
-    wish: Wish,
+    wish: PlacementGoal,
 ) -> Result<Assignment<K>, TooFewBrokers<K>> {
     let all = partitions.iter().chain(others);
     let mut all: Vec<Partition> = all
@@ -174,7 +174,7 @@ pub fn spread<K: Clone + Ord>(
     }
     if wish.is_even {
         for measure in [Measure::Bytes, Measure::Number] {
-            for step in [Step::UpToMean, Step::HalfOfGap, Step::MostOfGap] {
+            for step in [StepLimit::UpToMean, StepLimit::HalfOfGap, StepLimit::MostOfGap] {
                 for _ in 0..ROUNDS {
                     if !planner.even_out(&mut all, measure, step) {
                         break;
@@ -197,7 +197,7 @@ impl Planner {
             state: broker.state,
             room: broker.room.unwrap_or(u64::MAX),
             weights: [0; 2],
-            firsts: 0,
+            leader_count: 0,
         };
         Planner { loads: brokers.iter().map(|(id, broker)| (*id, load(broker))).collect() }
     }
@@ -206,7 +206,7 @@ impl Planner {
         for (at, id) in partition.replicas.iter().enumerate() {
             if let Some(load) = self.loads.get_mut(id) {
                 load.weights[partition.measure as usize] += partition.weight();
-                load.firsts += usize::from(at == 0);
+                load.leader_count += usize::from(at == 0);
             }
         }
     }
@@ -215,7 +215,7 @@ impl Planner {
         for (at, id) in partition.replicas.iter().enumerate() {
             if let Some(load) = self.loads.get_mut(id) {
                 load.weights[partition.measure as usize] -= partition.weight();
-                load.firsts -= usize::from(at == 0);
+                load.leader_count -= usize::from(at == 0);
             }
         }
     }
@@ -245,7 +245,7 @@ impl Planner {
     }
 
     /// Returns how many of the other replicas are in the same rack as the broker.
-    fn crowd(&self, places: &[Option<i32>], id: i32) -> usize {
+    fn rack_count(&self, places: &[Option<i32>], id: i32) -> usize {
         let Some(rack) = self.rack(id) else { return 0 };
         places.iter().flatten().filter(|other| **other != id && self.rack(**other) == Some(rack)).count()
     }
@@ -270,9 +270,9 @@ impl Planner {
             if places.contains(&Some(*id)) || (is_new && !load.takes(partition.size)) {
                 return None;
             }
-            let crowd = racks.iter().filter(|rack| Some(**rack) == load.rack).count();
-            let firsts = if counts_firsts { load.firsts } else { 0 };
-            Some((crowd, load.state == State::Down, is_new, firsts, load.weights[partition.measure as usize], *id))
+            let rack_count = racks.iter().filter(|rack| Some(**rack) == load.rack).count();
+            let leader_count = if counts_firsts { load.leader_count } else { 0 };
+            Some((rack_count, load.state == State::Down, is_new, leader_count, load.weights[partition.measure as usize], *id))
         };
         self.loads.iter().filter_map(rank).min().map(|(.., id)| id)
     }
@@ -287,7 +287,7 @@ impl Planner {
         // lack records. Then come those without a broker, those in the fullest rack, and the last
         // ones.
         while places.len() > count {
-            let spare = |at: &usize| places[*at].map_or((false, usize::MAX), |id| (self.is_down(id), self.crowd(&places, id)));
+            let spare = |at: &usize| places[*at].map_or((false, usize::MAX), |id| (self.is_down(id), self.rack_count(&places, id)));
             let gone = (0..places.len()).max_by_key(spare).unwrap_or_default();
             places.remove(gone);
         }
@@ -299,14 +299,14 @@ impl Planner {
         // Each round moves one replica to an emptier rack, so the rounds come to an end.
         loop {
             let moves = (0..count).filter_map(|at| {
-                let from = places[at].filter(|id| self.crowd(&places, *id) > 0)?;
+                let from = places[at].filter(|id| self.rack_count(&places, *id) > 0)?;
                 let mut others = places.clone();
                 others[at] = None;
                 let to = self.best(partition, &others, at)?;
-                (self.crowd(&others, to) < self.crowd(&others, from) && !self.is_down(to)).then_some((at, from, to))
+                (self.rack_count(&others, to) < self.rack_count(&others, from) && !self.is_down(to)).then_some((at, from, to))
             });
             let chosen = moves.max_by_key(|(at, from, _)| {
-                (self.crowd(&places, *from), self.is_down(*from), *at != 0, self.weight(*from, partition.measure))
+                (self.rack_count(&places, *from), self.is_down(*from), *at != 0, self.weight(*from, partition.measure))
             });
             let Some((at, _, to)) = chosen else { return places.into_iter().flatten().collect() };
             places[at] = Some(to);
@@ -317,18 +317,18 @@ impl Planner {
     /// less evenly over the racks.
     fn can_replace(&self, partition: &Partition, from: i32, to: i32) -> bool {
         #[cfg(test)]
-        crate::tests::count_look();
-        let crowd = |id: i32| {
+        crate::tests::count_visit();
+        let rack_count = |id: i32| {
             let rack = self.rack(id);
             partition.replicas.iter().filter(|other| **other != from && rack.is_some() && self.rack(**other) == rack).count()
         };
         let has_room = || self.loads.get(&to).is_some_and(|load| load.takes(partition.size));
-        partition.replicas.contains(&from) && !partition.replicas.contains(&to) && crowd(to) <= crowd(from) && has_room()
+        partition.replicas.contains(&from) && !partition.replicas.contains(&to) && rack_count(to) <= rack_count(from) && has_room()
     }
 
     /// Moves single replicas from the fullest brokers to the emptiest, each time the largest one
     /// that the step allows. Returns whether any has moved.
-    fn even_out(&mut self, partitions: &mut [Partition], measure: Measure, step: Step) -> bool {
+    fn even_out(&mut self, partitions: &mut [Partition], measure: Measure, step: StepLimit) -> bool {
         // The replicas of each broker, from light to heavy.
         let mut shelves: BTreeMap<i32, Vec<(u64, usize)>> = BTreeMap::new();
         for (at, partition) in partitions.iter().enumerate().filter(|(_, it)| it.measure == measure) {
@@ -349,9 +349,9 @@ impl Planner {
             let mut fuller = by_weight.iter().rev().take_while(|(high, _)| high - low > tolerance);
             let found = fuller.find_map(|&(high, from)| {
                 let limit = match step {
-                    Step::UpToMean => high.saturating_sub(mean).min(mean.saturating_sub(low)),
-                    Step::HalfOfGap => (high - low) / 2,
-                    Step::MostOfGap => (high - low) * 3 / 4,
+                    StepLimit::UpToMean => high.saturating_sub(mean).min(mean.saturating_sub(low)),
+                    StepLimit::HalfOfGap => (high - low) / 2,
+                    StepLimit::MostOfGap => (high - low) * 3 / 4,
                 };
                 let shelf = shelves.get(&from)?;
                 let cursor = cursors.entry((from, to)).or_insert(shelf.len());
@@ -382,12 +382,12 @@ impl Planner {
             let mut has_changed = false;
             for partition in &mut partitions {
                 #[cfg(test)]
-                crate::tests::count_look();
-                let firsts = |id: &i32| self.loads.get(id).map_or(0, |load| load.firsts);
+                crate::tests::count_visit();
+                let leader_count = |id: &i32| self.loads.get(id).map_or(0, |load| load.leader_count);
                 let may_lead = |id: &i32| self.loads.get(id).is_some_and(|load| load.state.obstacle().is_none());
                 let others = partition.replicas.iter().enumerate().skip(1).filter(|(_, id)| may_lead(id));
-                let Some((fewest, at)) = others.map(|(at, id)| (firsts(id), at)).min() else { continue };
-                if firsts(&partition.replicas[0]) >= fewest + gap {
+                let Some((fewest, at)) = others.map(|(at, id)| (leader_count(id), at)).min() else { continue };
+                if leader_count(&partition.replicas[0]) >= fewest + gap {
                     self.remove(partition);
                     partition.replicas.swap(0, at);
                     self.add(partition);

@@ -8,10 +8,10 @@ use std::time::Duration;
 use crate::cluster::Name;
 
 /// The approximate window of the moving average of a produce rate.
-const MEMORY: Duration = Duration::from_secs(300);
+const RATE_WINDOW: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
-struct Seen {
+struct RateSample {
     first_at: Duration,
     at: Duration,
     end: i64,
@@ -20,12 +20,12 @@ struct Seen {
 }
 
 #[derive(Debug, Default)]
-pub struct Meter(BTreeMap<Name, Seen>);
+pub struct Meter(BTreeMap<Name, RateSample>);
 
 impl Meter {
     /// Records a sample of a partition's local offset range and size in bytes.
     pub fn observe(&mut self, now: Duration, name: &Name, offsets: Range<i64>, size: u64) {
-        let fresh = Seen { first_at: now, at: now, end: offsets.end, rate: 0.0 };
+        let fresh = RateSample { first_at: now, at: now, end: offsets.end, rate: 0.0 };
         // The end offset decreases if the topic was recreated or the log was truncated.
         let Some(seen) = self.0.get_mut(name).filter(|seen| seen.end <= offsets.end) else {
             self.0.insert(name.clone(), fresh);
@@ -35,14 +35,14 @@ impl Meter {
         if elapsed > 0.0 {
             let record = size as f64 / offsets.end.saturating_sub(offsets.start).max(1) as f64;
             let latest = offsets.end.saturating_sub(seen.end) as f64 * record / elapsed;
-            let weight = (elapsed / now.saturating_sub(seen.first_at).min(MEMORY).as_secs_f64()).min(1.0);
-            *seen = Seen { first_at: seen.first_at, rate: seen.rate + weight * (latest - seen.rate), ..fresh };
+            let weight = (elapsed / now.saturating_sub(seen.first_at).min(RATE_WINDOW).as_secs_f64()).min(1.0);
+            *seen = RateSample { first_at: seen.first_at, rate: seen.rate + weight * (latest - seen.rate), ..fresh };
         }
     }
 
     /// Forgets the partitions that were not observed for a while, such as those of deleted topics.
     pub fn expire(&mut self, now: Duration) {
-        self.0.retain(|_, seen| now.saturating_sub(seen.at) <= MEMORY);
+        self.0.retain(|_, seen| now.saturating_sub(seen.at) <= RATE_WINDOW);
     }
 
     /// Returns the bytes a second, or 0 before the second observation.

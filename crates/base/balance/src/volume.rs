@@ -19,19 +19,19 @@ impl DiskLimit {
     }
 
     /// The target usage in percent when freeing space, and the limit for incoming replicas.
-    pub(crate) fn relieved(self) -> i64 {
+    pub(crate) fn target_percent(self) -> i64 {
         self.full() - 5
     }
 }
 
 /// The usage limit in percent for replicas that must be placed. The rest is for new records.
-pub(crate) const BRIM: i64 = 95;
+pub(crate) const MAX_PERCENT: i64 = 95;
 
 /// Files of other programs reduce a volume's effective capacity, but not below this many bytes.
-const LEAST_SHARED: u64 = 20 << 30;
+const MIN_SHARED_CAPACITY: u64 = 20 << 30;
 
 /// The cap on reported volume sizes, so that percentages cannot overflow.
-const LARGEST: u64 = 1 << 55;
+const MAX_BYTES: u64 = 1 << 55;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Volume {
@@ -45,16 +45,16 @@ impl Volume {
     /// Returns the space that the broker uses or can use. Counting the whole volume would treat a
     /// laptop with 40 GB free of 1 TB as full.
     pub(crate) fn capacity(&self) -> i64 {
-        self.held.saturating_add(self.usable).max(LEAST_SHARED).min(self.total).min(LARGEST) as i64
+        self.held.saturating_add(self.usable).max(MIN_SHARED_CAPACITY).min(self.total).min(MAX_BYTES) as i64
     }
 
     pub(crate) fn free(&self) -> i64 {
-        self.usable.min(LARGEST) as i64
+        self.usable.min(MAX_BYTES) as i64
     }
 
     /// Returns the bytes available for replicas that must be placed.
     pub fn room(&self) -> u64 {
-        self.room_up_to(BRIM).max(0).unsigned_abs()
+        self.room_up_to(MAX_PERCENT).max(0).unsigned_abs()
     }
 
     /// Returns the bytes left until the volume is `percent` full; negative if it is fuller.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
 /// Error messages contain peer-supplied names, so they are truncated to prevent log flooding.
 const MAX_CHARS: usize = 1000;
@@ -19,7 +19,7 @@ pub struct Error {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Kind {
     /// A transient failure, which a retry may resolve.
-    Passing,
+    Transient,
     /// The password or key is wrong. Each retry counts towards an account lockout.
     WrongSecret,
     /// The KDC no longer accepts the ticket-granting ticket, so a new login may help.
@@ -36,15 +36,15 @@ impl Error {
 
     pub(crate) fn of(kind: Kind, message: &str) -> Error {
         let message = match message.char_indices().nth(MAX_CHARS) {
-            Some((end, _)) => format!("{}...", inert::line(&message[..end])),
-            None => inert::line(message).into_owned(),
+            Some((end, _)) => format!("{}...", escape::line(&message[..end])),
+            None => escape::line(message).into_owned(),
         };
         Error { message, kind }
     }
 
     /// Returns whether another attempt may succeed as things are, as when no KDC answered.
     pub fn is_retriable(&self) -> bool {
-        self.kind == Kind::Passing
+        self.kind == Kind::Transient
     }
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn clock_skew(peer: &str, ahead_secs: i64) -> Error {
 }
 
 /// Formats the first few items for an error message.
-pub(crate) fn some_of(items: &[String]) -> String {
+pub(crate) fn first_few(items: &[String]) -> String {
     match items.split_at_checked(5) {
         _ if items.is_empty() => "nothing".to_owned(),
         Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),

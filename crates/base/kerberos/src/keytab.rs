@@ -9,7 +9,7 @@ use ottla_wire::internal::SharedSort;
 
 use crate::binary::{Cursor, MAX_FILE_BYTES, read_file};
 use crate::crypto::{Enctype, Key};
-use crate::error::{Error, Kind, some_of};
+use crate::error::{Error, Kind, first_few};
 use crate::principal::Principal;
 
 pub(crate) const MAGIC: [u8; 2] = [5, 2];
@@ -30,7 +30,7 @@ pub(crate) struct Entry {
 }
 
 /// An entry as the file has it, whose key may be of any type.
-pub(crate) struct Stored<'a> {
+pub(crate) struct RawEntry<'a> {
     principal: Principal,
     version: u32,
     enctype: i64,
@@ -63,10 +63,10 @@ impl Keytab {
         let all = self.parse(&bytes)?;
         let has_exact = all.iter().any(|entry| Some(&entry.principal) == principal);
         let is_wanted = |name| principal.is_none_or(|wanted| if has_exact { wanted == name } else { wanted.eq_ignore_case(name) });
-        let wanted: Vec<&Stored<'_>> = all.iter().filter(|entry| is_wanted(&entry.principal)).collect();
+        let wanted: Vec<&RawEntry<'_>> = all.iter().filter(|entry| is_wanted(&entry.principal)).collect();
         let (name, whose) = (self.name(), principal.map(|principal| format!(" of {principal}")).unwrap_or_default());
         let Some(first) = wanted.first() else {
-            let present = some_of(&principals(&all).iter().map(Principal::to_string).collect::<Vec<_>>());
+            let present = first_few(&principals(&all).iter().map(Principal::to_string).collect::<Vec<_>>());
             return Err(Error::new(format!(
                 "{name} has no key{whose}; it has {present}; correct the principal, or add its key with ktadd"
             )));
@@ -93,10 +93,10 @@ impl Keytab {
 
     /// Errors here and in `parse` are retriable: the file may be mid-replacement, or fds exhausted.
     fn read(&self) -> Result<Vec<u8>, Error> {
-        read_file(&self.path, MAX_FILE_BYTES).map_err(|error| Error::of(Kind::Passing, &format!("cannot read {}: {error}", self.name())))
+        read_file(&self.path, MAX_FILE_BYTES).map_err(|error| Error::of(Kind::Transient, &format!("cannot read {}: {error}", self.name())))
     }
 
-    fn parse<'a>(&self, bytes: &'a [u8]) -> Result<Vec<Stored<'a>>, Error> {
+    fn parse<'a>(&self, bytes: &'a [u8]) -> Result<Vec<RawEntry<'a>>, Error> {
         parse(bytes).ok_or_else(|| {
             let cause = match bytes {
                 [] => "is empty; write it with ktadd, ktutil or ktpass",
@@ -105,17 +105,17 @@ impl Keytab {
                 [5, 3 | 4, ..] => "is a ticket cache; name a keytab, or use the cache",
                 _ => "is not a keytab; write one with ktadd, ktutil or ktpass",
             };
-            Error::of(Kind::Passing, &format!("{} {cause}", self.name()))
+            Error::of(Kind::Transient, &format!("{} {cause}", self.name()))
         })
     }
 }
 
-fn principals(entries: &[Stored<'_>]) -> Vec<Principal> {
+fn principals(entries: &[RawEntry<'_>]) -> Vec<Principal> {
     let mut seen = HashSet::new();
     entries.iter().map(|entry| &entry.principal).filter(|principal| seen.insert(*principal)).cloned().collect()
 }
 
-pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<Stored<'_>>> {
+pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<RawEntry<'_>>> {
     let mut file = Cursor(bytes.strip_prefix(&MAGIC)?);
     let mut entries = Vec::new();
     // Like MIT and Java, tolerate a trailing newline added by a shell or a secret store.
@@ -132,7 +132,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<Stored<'_>>> {
     Some(entries)
 }
 
-fn parse_entry(mut record: Cursor<'_>) -> Option<Stored<'_>> {
+fn parse_entry(mut record: Cursor<'_>) -> Option<RawEntry<'_>> {
     let count = record.u16()?;
     let mut text = || Some(String::from_utf8_lossy(record.counted16()?).into_owned());
     let realm = text()?;
@@ -140,14 +140,14 @@ fn parse_entry(mut record: Cursor<'_>) -> Option<Stored<'_>> {
     let (_name_type, _written, short_version) = (record.u32()?, record.u32()?, record.u8()?);
     let (enctype, key) = (i64::from(record.u16()? as i16), record.counted16()?);
     let version = record.u32().filter(|version| *version != 0).unwrap_or(short_version.into());
-    Some(Stored { principal: Principal { components, realm }, version, enctype, key })
+    Some(RawEntry { principal: Principal { components, realm }, version, enctype, key })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::error::has;
-    use crate::messages::Typed;
+    use crate::messages::TypedData;
     use crate::test_kdc::keytab_entry;
 
     fn name(text: &str) -> Principal {
@@ -155,11 +155,11 @@ mod tests {
     }
 
     fn entry(principal: &str, version: u32, kind: i64) -> Vec<u8> {
-        keytab_entry(&name(principal), version, &Typed { kind, bytes: vec![7; 16] })
+        keytab_entry(&name(principal), version, &TypedData { kind, bytes: vec![7; 16] })
     }
 
     #[test]
-    fn holes_and_weak_keys_are_passed_over_and_the_newest_key_comes_first() {
+    fn deleted_and_weak_keys_are_skipped_and_newest_comes_first() {
         let hole = [&(-3i32).to_be_bytes()[..], &[9; 3]].concat();
         // An old program writes only the 8 bits of a version.
         let mut short = entry("ann", 258, 17);
@@ -176,14 +176,14 @@ mod tests {
     }
 
     #[test]
-    fn a_line_end_behind_the_last_entry_is_passed_over() {
+    fn trailing_newline_is_ignored() {
         for end in [&b"\n"[..], b"\r\n"] {
             assert_eq!(parse(&[&MAGIC[..], &entry("ann", 1, 17), end].concat()).map(|entries| entries.len()), Some(1));
         }
     }
 
     #[test]
-    fn another_file_is_refused_with_its_cause() {
+    fn non_keytab_file_is_rejected_with_a_reason() {
         let file = tempfile::NamedTempFile::new().unwrap();
         for (bytes, cause) in
             [(&b""[..], "empty"), (b"BQIAAAA", "base64"), (b"\x05\x04", "ticket cache"), (b"\x05\x02\x7f\0\0\0", "cut off")]

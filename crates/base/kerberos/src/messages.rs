@@ -36,45 +36,45 @@ pub(crate) const RENEWABLE: u32 = flag(8);
 
 /// Bytes with a type: a key, a checksum, pre-authentication data or authorization data.
 #[derive(Clone)]
-pub(crate) struct Typed {
+pub(crate) struct TypedData {
     pub(crate) kind: i64,
     pub(crate) bytes: Vec<u8>,
 }
 
-impl Typed {
+impl TypedData {
     /// Pre-authentication data numbers its fields from 1, and all others from 0.
-    fn read_from(value: Value<'_>, first: usize) -> Option<Typed> {
+    fn read_from(value: Value<'_>, first: usize) -> Option<TypedData> {
         let fields = value.fields()?;
-        Some(Typed { kind: fields.get(first)?.int()?, bytes: fields.get(first + 1)?.octets()?.to_vec() })
+        Some(TypedData { kind: fields.get(first)?.int()?, bytes: fields.get(first + 1)?.octets()?.to_vec() })
     }
 
-    fn read(value: Value<'_>) -> Option<Typed> {
-        Typed::read_from(value, 0)
+    fn read(value: Value<'_>) -> Option<TypedData> {
+        TypedData::read_from(value, 0)
     }
 
-    fn read_list(value: Value<'_>) -> Option<Vec<Typed>> {
-        value.items()?.into_iter().map(Typed::read).collect()
+    fn read_list(value: Value<'_>) -> Option<Vec<TypedData>> {
+        value.items()?.into_iter().map(TypedData::read).collect()
     }
 
-    pub(crate) fn read_padata(value: Value<'_>) -> Option<Vec<Typed>> {
-        value.items()?.into_iter().map(|item| Typed::read_from(item, 1)).collect()
+    pub(crate) fn read_padata(value: Value<'_>) -> Option<Vec<TypedData>> {
+        value.items()?.into_iter().map(|item| TypedData::read_from(item, 1)).collect()
     }
 
     pub(crate) fn write(&self) -> Vec<u8> {
         asn1::fields(&[(0, asn1::int(self.kind)), (1, asn1::octets(&self.bytes))])
     }
 
-    pub(crate) fn write_list(list: &[Typed]) -> Vec<u8> {
-        if list.is_empty() { Vec::new() } else { asn1::sequence(&list.iter().map(Typed::write).collect::<Vec<_>>()) }
+    pub(crate) fn write_list(list: &[TypedData]) -> Vec<u8> {
+        if list.is_empty() { Vec::new() } else { asn1::sequence(&list.iter().map(TypedData::write).collect::<Vec<_>>()) }
     }
 
-    pub(crate) fn write_padata(list: &[Typed]) -> Vec<u8> {
-        let write = |item: &Typed| asn1::fields(&[(1, asn1::int(item.kind)), (2, asn1::octets(&item.bytes))]);
+    pub(crate) fn write_padata(list: &[TypedData]) -> Vec<u8> {
+        let write = |item: &TypedData| asn1::fields(&[(1, asn1::int(item.kind)), (2, asn1::octets(&item.bytes))]);
         if list.is_empty() { Vec::new() } else { asn1::sequence(&list.iter().map(write).collect::<Vec<_>>()) }
     }
 
-    pub(crate) fn of_key(key: &Key) -> Typed {
-        Typed { kind: key.enctype() as i64, bytes: key.expose().to_vec() }
+    pub(crate) fn of_key(key: &Key) -> TypedData {
+        TypedData { kind: key.enctype() as i64, bytes: key.expose().to_vec() }
     }
 
     pub(crate) fn to_key(&self, subject: &str) -> Result<Key, Error> {
@@ -159,11 +159,11 @@ impl Times {
 #[derive(Clone)]
 pub(crate) struct EncTicketPart {
     pub(crate) flags: u32,
-    pub(crate) key: Typed,
+    pub(crate) key: TypedData,
     pub(crate) client: Principal,
-    pub(crate) transited: Typed,
+    pub(crate) transited: TypedData,
     pub(crate) times: Times,
-    pub(crate) authorization: Vec<Typed>,
+    pub(crate) authorization: Vec<TypedData>,
 }
 
 impl EncTicketPart {
@@ -171,11 +171,11 @@ impl EncTicketPart {
         let fields = Value::read(bytes)?.message(ENC_TICKET_PART)?;
         Some(EncTicketPart {
             flags: fields.get(0)?.flags()?,
-            key: Typed::read(fields.get(1)?)?,
+            key: TypedData::read(fields.get(1)?)?,
             client: read_name(&fields, 2, 3)?,
-            transited: Typed::read(fields.get(4)?)?,
+            transited: TypedData::read(fields.get(4)?)?,
             times: Times::read(&fields)?,
-            authorization: fields.optional(10, Typed::read_list)?.unwrap_or_default(),
+            authorization: fields.optional(10, TypedData::read_list)?.unwrap_or_default(),
         })
     }
 }
@@ -203,13 +203,13 @@ impl KdcRequest<'_> {
         ])
     }
 
-    pub(crate) fn write(&self, number: u8, padata: &[Typed]) -> Vec<u8> {
-        asn1::message(number, &[(1, asn1::int(VERSION)), (2, asn1::int(number.into())), (3, Typed::write_padata(padata)), (4, self.body())])
+    pub(crate) fn write(&self, number: u8, padata: &[TypedData]) -> Vec<u8> {
+        asn1::message(number, &[(1, asn1::int(VERSION)), (2, asn1::int(number.into())), (3, TypedData::write_padata(padata)), (4, self.body())])
     }
 }
 
 pub(crate) struct KdcReply {
-    pub(crate) padata: Vec<Typed>,
+    pub(crate) padata: Vec<TypedData>,
     pub(crate) client: Principal,
     /// The encoded ticket, which is opaque to the client.
     pub(crate) ticket: Vec<u8>,
@@ -220,7 +220,7 @@ impl KdcReply {
     pub(crate) fn read(bytes: &[u8], request: u8) -> Option<KdcReply> {
         let fields = read_message(bytes, request + 1)?;
         Some(KdcReply {
-            padata: fields.optional(2, Typed::read_padata)?.unwrap_or_default(),
+            padata: fields.optional(2, TypedData::read_padata)?.unwrap_or_default(),
             client: read_name(&fields, 3, 4)?,
             ticket: fields.get(5)?.encoded.to_vec(),
             encrypted: Encrypted::read(fields.get(6)?)?,
@@ -229,7 +229,7 @@ impl KdcReply {
 }
 
 pub(crate) struct EncKdcReplyPart {
-    pub(crate) key: Typed,
+    pub(crate) key: TypedData,
     pub(crate) nonce: u32,
     pub(crate) flags: u32,
     pub(crate) times: Times,
@@ -242,7 +242,7 @@ impl EncKdcReplyPart {
         let value = Value::read(bytes)?;
         let fields = value.message(ENC_AS_REP_PART).or_else(|| value.message(ENC_TGS_REP_PART))?;
         Some(EncKdcReplyPart {
-            key: Typed::read(fields.get(0)?)?,
+            key: TypedData::read(fields.get(0)?)?,
             nonce: fields.get(2)?.uint()?,
             flags: fields.get(4)?.flags()?,
             times: Times::read(&fields)?,
@@ -260,7 +260,7 @@ pub(crate) struct EtypeInfo {
 
 impl EtypeInfo {
     /// Returns the entries that can be read, in the order that the KDC prefers.
-    pub(crate) fn find_all(padata: &[Typed]) -> Vec<EtypeInfo> {
+    pub(crate) fn find_all(padata: &[TypedData]) -> Vec<EtypeInfo> {
         let lists = padata.iter().filter(|data| data.kind == PA_ETYPE_INFO2).filter_map(|data| Value::read(&data.bytes)?.items());
         lists.flatten().filter_map(EtypeInfo::read).collect()
     }
@@ -279,7 +279,7 @@ pub(crate) struct KrbError {
     pub(crate) code: i64,
     pub(crate) server_time: i64,
     pub(crate) text: Option<String>,
-    pub(crate) padata: Vec<Typed>,
+    pub(crate) padata: Vec<TypedData>,
 }
 
 impl KrbError {
@@ -290,7 +290,7 @@ impl KrbError {
             server_time: fields.get(4)?.time()?,
             text: fields.get(11).and_then(Value::string),
             // What this field holds depends on the code and on the KDC's maker.
-            padata: fields.get(12).and_then(|data| Typed::read_padata(Value::read(data.octets()?)?)).unwrap_or_default(),
+            padata: fields.get(12).and_then(|data| TypedData::read_padata(Value::read(data.octets()?)?)).unwrap_or_default(),
         })
     }
 }
@@ -323,14 +323,14 @@ impl ApRequest {
 
 /// A time as seconds since 1970 and microseconds.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Moment {
+pub(crate) struct Timestamp {
     pub(crate) secs: i64,
     pub(crate) micros: u32,
 }
 
-impl Moment {
-    fn read(fields: &Fields<'_>, secs: usize, micros: usize) -> Option<Moment> {
-        Some(Moment { secs: fields.get(secs)?.time()?, micros: fields.get(micros)?.uint().filter(|micros| *micros < 1_000_000)? })
+impl Timestamp {
+    fn read(fields: &Fields<'_>, secs: usize, micros: usize) -> Option<Timestamp> {
+        Some(Timestamp { secs: fields.get(secs)?.time()?, micros: fields.get(micros)?.uint().filter(|micros| *micros < 1_000_000)? })
     }
 
     /// Writes a `PA-ENC-TS-ENC`.
@@ -341,11 +341,11 @@ impl Moment {
 
 pub(crate) struct Authenticator {
     pub(crate) client: Principal,
-    pub(crate) checksum: Option<Typed>,
-    pub(crate) time: Moment,
-    pub(crate) subkey: Option<Typed>,
+    pub(crate) checksum: Option<TypedData>,
+    pub(crate) time: Timestamp,
+    pub(crate) subkey: Option<TypedData>,
     pub(crate) sequence: Option<u32>,
-    pub(crate) authorization: Vec<Typed>,
+    pub(crate) authorization: Vec<TypedData>,
 }
 
 impl Authenticator {
@@ -353,11 +353,11 @@ impl Authenticator {
         let fields = Value::read(bytes)?.message(AUTHENTICATOR)?;
         (fields.get(0)?.int()? == VERSION).then_some(Authenticator {
             client: read_name(&fields, 1, 2)?,
-            checksum: fields.optional(3, Typed::read)?,
-            time: Moment::read(&fields, 5, 4)?,
-            subkey: fields.optional(6, Typed::read)?,
+            checksum: fields.optional(3, TypedData::read)?,
+            time: Timestamp::read(&fields, 5, 4)?,
+            subkey: fields.optional(6, TypedData::read)?,
             sequence: fields.optional(7, Value::uint)?,
-            authorization: fields.optional(8, Typed::read_list)?.unwrap_or_default(),
+            authorization: fields.optional(8, TypedData::read_list)?.unwrap_or_default(),
         })
     }
 
@@ -366,12 +366,12 @@ impl Authenticator {
             (0, asn1::int(VERSION)),
             (1, asn1::string(&self.client.realm)),
             (2, write_name(&self.client)),
-            (3, self.checksum.as_ref().map(Typed::write).unwrap_or_default()),
+            (3, self.checksum.as_ref().map(TypedData::write).unwrap_or_default()),
             (4, asn1::int(self.time.micros.into())),
             (5, asn1::time(self.time.secs)),
-            (6, self.subkey.as_ref().map(Typed::write).unwrap_or_default()),
+            (6, self.subkey.as_ref().map(TypedData::write).unwrap_or_default()),
             (7, write_optional(self.sequence)),
-            (8, Typed::write_list(&self.authorization)),
+            (8, TypedData::write_list(&self.authorization)),
         ];
         asn1::message(AUTHENTICATOR, &fields)
     }
@@ -379,8 +379,8 @@ impl Authenticator {
 
 /// A service's proof that it could read the authenticator.
 pub(crate) struct ApReply {
-    pub(crate) time: Moment,
-    pub(crate) subkey: Option<Typed>,
+    pub(crate) time: Timestamp,
+    pub(crate) subkey: Option<TypedData>,
     pub(crate) sequence: Option<u32>,
 }
 
@@ -388,15 +388,15 @@ impl ApReply {
     pub(crate) fn open(bytes: &[u8], session_key: &Key) -> Option<ApReply> {
         let plain = Encrypted::read(read_message(bytes, AP_REP)?.get(2)?)?.open(session_key, Usage::ApReply)?;
         let fields = Value::read(&plain)?.message(ENC_AP_REP_PART)?;
-        let time = Moment::read(&fields, 0, 1)?;
-        Some(ApReply { time, subkey: fields.optional(2, Typed::read)?, sequence: fields.optional(3, Value::uint)? })
+        let time = Timestamp::read(&fields, 0, 1)?;
+        Some(ApReply { time, subkey: fields.optional(2, TypedData::read)?, sequence: fields.optional(3, Value::uint)? })
     }
 
     pub(crate) fn seal(&self, session_key: &Key) -> Result<Vec<u8>, Error> {
         let fields = [
             (0, asn1::time(self.time.secs)),
             (1, asn1::int(self.time.micros.into())),
-            (2, self.subkey.as_ref().map(Typed::write).unwrap_or_default()),
+            (2, self.subkey.as_ref().map(TypedData::write).unwrap_or_default()),
             (3, write_optional(self.sequence)),
         ];
         let encrypted = Encrypted::new(session_key, Usage::ApReply, &asn1::message(ENC_AP_REP_PART, &fields))?;

@@ -120,7 +120,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_two_names_have_one_text(components in prop::collection::vec("[an0/@\\\\\n\0é]{1,4}", 1..4), realm in "[A/@\\\\\t]{1,4}") {
+        fn distinct_principals_format_differently(components in prop::collection::vec("[an0/@\\\\\n\0é]{1,4}", 1..4), realm in "[A/@\\\\\t]{1,4}") {
             let name = Principal { components, realm };
             prop_assert_eq!(Principal::parse(&name.to_string(), None).unwrap(), name);
         }

@@ -16,7 +16,7 @@ use crate::kdc::RENEW;
 use crate::keytab::MAGIC;
 use crate::messages::{
     AS_REQ, ApRequest, ENC_AS_REP_PART, ENC_TICKET_PART, EncTicketPart, Encrypted, KRB_ERROR, PA_ENC_TIMESTAMP, PA_ETYPE_INFO2, RENEWABLE,
-    TGS_REQ, TICKET, Times, Typed, VERSION, read_name, write_name,
+    TGS_REQ, TICKET, Times, TypedData, VERSION, read_name, write_name,
 };
 use crate::principal::Principal;
 
@@ -93,7 +93,7 @@ impl TestKdc {
         let mut file = MAGIC.to_vec();
         for principal in names.iter().map(|name| self.principal(name)) {
             let (version, key) = &self.realm().accounts[&principal];
-            file.extend(keytab_entry(&principal, *version, &Typed::of_key(key)));
+            file.extend(keytab_entry(&principal, *version, &TypedData::of_key(key)));
         }
         file
     }
@@ -119,9 +119,9 @@ impl Drop for TestKdc {
 
 impl Realm {
     pub(crate) fn new_ticket(&self, client: &Principal) -> EncTicketPart {
-        let (start, key) = (self.clock.now_ms() / 1000, Typed::of_key(&Key::random(ENCTYPE).expect("a key")));
+        let (start, key) = (self.clock.now_ms() / 1000, TypedData::of_key(&Key::random(ENCTYPE).expect("a key")));
         let times = Times { start, end: start + LIFETIME_SECS, renew_till: start + 10 * LIFETIME_SECS };
-        let transited = Typed { kind: 1, bytes: Vec::new() };
+        let transited = TypedData { kind: 1, bytes: Vec::new() };
         EncTicketPart { flags: RENEWABLE, key, client: client.clone(), transited, times, authorization: Vec::new() }
     }
 
@@ -129,7 +129,7 @@ impl Realm {
         let EncTicketPart { flags, key, client, transited, times, authorization } = part.clone();
         let head =
             [(0, asn1::flags(flags)), (1, key.write()), (2, asn1::string(&client.realm)), (3, write_name(&client)), (4, transited.write())];
-        let plain = asn1::message(ENC_TICKET_PART, &[&head[..], &write_times(times), &[(10, Typed::write_list(&authorization))]].concat());
+        let plain = asn1::message(ENC_TICKET_PART, &[&head[..], &write_times(times), &[(10, TypedData::write_list(&authorization))]].concat());
         let (version, service_key) = &self.accounts[service];
         let sealed = Encrypted { key_version: Some(*version), ..Encrypted::new(service_key, Usage::Ticket, &plain).expect("encrypted") };
         let fields = [(0, asn1::int(VERSION)), (1, asn1::string(&service.realm)), (2, write_name(service)), (3, sealed.write())];
@@ -144,7 +144,7 @@ impl Realm {
 
     pub(crate) fn error(&self, code: i64) -> Vec<u8> {
         let hint = asn1::fields(&[(0, asn1::int(ENCTYPE as i64)), (1, self.salt.as_deref().map(asn1::string).unwrap_or_default())]);
-        let padata = Typed::write_padata(&[Typed { kind: PA_ETYPE_INFO2, bytes: asn1::sequence(&[hint]) }]);
+        let padata = TypedData::write_padata(&[TypedData { kind: PA_ETYPE_INFO2, bytes: asn1::sequence(&[hint]) }]);
         let (number, now) = (asn1::int(KRB_ERROR.into()), asn1::time(self.clock.now_ms() / 1000));
         asn1::message(KRB_ERROR, &[(0, asn1::int(VERSION)), (1, number), (4, now), (6, asn1::int(code)), (12, asn1::octets(&padata))])
     }
@@ -154,7 +154,7 @@ impl Realm {
         let number = if request.first() == Some(&(asn1::APPLICATION + AS_REQ)) { AS_REQ } else { TGS_REQ };
         let fields = Value::read(request).and_then(|request| request.message(number)).ok_or(60)?;
         let (padata, body) =
-            (fields.get(3).and_then(Typed::read_padata).unwrap_or_default(), fields.get(4).and_then(Value::fields).ok_or(60)?);
+            (fields.get(3).and_then(TypedData::read_padata).unwrap_or_default(), fields.get(4).and_then(Value::fields).ok_or(60)?);
         let mut service = read_name(&body, 2, 3).ok_or(60)?;
         let (part, reply_key, usage) = if number == AS_REQ {
             let client = read_name(&body, 2, 1).ok_or(60)?;
@@ -198,7 +198,7 @@ fn write_times(times: Times) -> [(u8, Vec<u8>); 3] {
     [(5, asn1::time(times.start)), (7, asn1::time(times.end)), (8, asn1::time(times.renew_till))]
 }
 
-pub(crate) fn keytab_entry(principal: &Principal, version: u32, key: &Typed) -> Vec<u8> {
+pub(crate) fn keytab_entry(principal: &Principal, version: u32, key: &TypedData) -> Vec<u8> {
     let counted16 = |bytes: &[u8]| counted32(bytes).split_off(2);
     let mut entry = (principal.components.len() as u16).to_be_bytes().to_vec();
     entry.extend([&principal.realm].into_iter().chain(&principal.components).flat_map(|part| counted16(part.as_bytes())));

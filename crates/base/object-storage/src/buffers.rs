@@ -14,10 +14,10 @@ use ottla_wire::internal::sync::Mutex;
 /// Capacities are rounded to multiples of this, so that similar sizes share buffers.
 const STEP_BYTES: usize = 64 << 10;
 /// The pool's size limit: enough for one upload's parts and a few blocks.
-const MAX_SPARE_BYTES: usize = 40 << 20;
-const KEPT_FOR: Duration = Duration::from_secs(10);
+const MAX_POOL_BYTES: usize = 40 << 20;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-static SPARE: Mutex<Spare> = Mutex::new(Spare::new());
+static POOL: Mutex<BufferPool> = Mutex::new(BufferPool::new());
 
 /// A vector that returns to the pool on drop.
 #[derive(Default)]
@@ -29,7 +29,7 @@ impl Buffer {
             return Buffer(Vec::with_capacity(capacity));
         }
         let capacity = capacity.next_multiple_of(STEP_BYTES);
-        let spare = SPARE.lock().take(capacity);
+        let spare = POOL.lock().take(capacity);
         Buffer(spare.unwrap_or_else(|| Vec::with_capacity(capacity)))
     }
 
@@ -39,7 +39,7 @@ impl Buffer {
 }
 
 fn is_kept(capacity: usize) -> bool {
-    (2 * STEP_BYTES..=MAX_SPARE_BYTES).contains(&capacity)
+    (2 * STEP_BYTES..=MAX_POOL_BYTES).contains(&capacity)
 }
 
 impl Deref for Buffer {
@@ -65,7 +65,7 @@ impl AsRef<[u8]> for Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         if is_kept(self.0.capacity()) {
-            let mut spare = SPARE.lock();
+            let mut spare = POOL.lock();
             spare.keep(std::mem::take(&mut self.0), Instant::now());
             spare.has_thread = spare.has_thread || std::thread::Builder::new().name("spare-buffers".to_owned()).spawn(expire).is_ok();
         }
@@ -75,8 +75,8 @@ impl Drop for Buffer {
 /// Frees unused buffers. It ends when none is left, so an idle process has no timer.
 fn expire() {
     loop {
-        std::thread::sleep(KEPT_FOR);
-        let mut spare = SPARE.lock();
+        std::thread::sleep(IDLE_TIMEOUT);
+        let mut spare = POOL.lock();
         spare.trim(Instant::now());
         if spare.buffers.is_empty() {
             spare.has_thread = false;
@@ -85,16 +85,16 @@ fn expire() {
     }
 }
 
-struct Spare {
+struct BufferPool {
     /// Each with the time of its last use, from the oldest.
     buffers: VecDeque<(Vec<u8>, Instant)>,
     bytes: usize,
     has_thread: bool,
 }
 
-impl Spare {
-    const fn new() -> Spare {
-        Spare { buffers: VecDeque::new(), bytes: 0, has_thread: false }
+impl BufferPool {
+    const fn new() -> BufferPool {
+        BufferPool { buffers: VecDeque::new(), bytes: 0, has_thread: false }
     }
 
     fn take(&mut self, capacity: usize) -> Option<Vec<u8>> {
@@ -112,7 +112,7 @@ impl Spare {
 
     fn trim(&mut self, now: Instant) {
         while let Some((oldest, used)) = self.buffers.front()
-            && (self.bytes > MAX_SPARE_BYTES || now.duration_since(*used) >= KEPT_FOR)
+            && (self.bytes > MAX_POOL_BYTES || now.duration_since(*used) >= IDLE_TIMEOUT)
         {
             self.bytes -= oldest.capacity();
             self.buffers.pop_front();
@@ -125,13 +125,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spare_memory_comes_back_empty_and_is_limited_in_size_and_time() {
-        let (mut spare, now, size) = (Spare::new(), Instant::now(), 8 << 20);
+    fn pooled_buffers_are_cleared_bounded_and_expire() {
+        let (mut spare, now, size) = (BufferPool::new(), Instant::now(), 8 << 20);
         (0..9).for_each(|_| spare.keep(vec![0; size], now));
-        assert_eq!((spare.bytes, spare.buffers.len()), (MAX_SPARE_BYTES, 5));
+        assert_eq!((spare.bytes, spare.buffers.len()), (MAX_POOL_BYTES, 5));
         assert_eq!(spare.take(size - STEP_BYTES), None);
         assert_eq!(spare.take(size).map(|buffer| (buffer.len(), buffer.capacity())), Some((0, size)));
-        spare.trim(now + KEPT_FOR);
+        spare.trim(now + IDLE_TIMEOUT);
         assert_eq!((spare.bytes, spare.buffers.len()), (0, 0));
     }
 }

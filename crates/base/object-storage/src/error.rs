@@ -1,6 +1,6 @@
 //! Object store errors.
 
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
 /// The maximum number of characters quoted from a server's error text.
 const MAX_EXCERPT: usize = 400;
@@ -28,7 +28,7 @@ pub enum ErrorKind {
 
 /// The status and error code of a server's error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct ErrorResponse {
     pub status: u16,
     /// A word such as `NoSuchKey`, or nothing.
     pub code: String,
@@ -39,7 +39,7 @@ pub struct Answer {
 #[error("{subject}{cause}")]
 pub struct Error {
     pub(crate) kind: ErrorKind,
-    pub(crate) answer: Option<Answer>,
+    pub(crate) answer: Option<ErrorResponse>,
     subject: String,
     cause: String,
 }
@@ -57,7 +57,7 @@ impl Error {
         self.kind == ErrorKind::NotFound
     }
 
-    pub fn answer(&self) -> Option<&Answer> {
+    pub fn answer(&self) -> Option<&ErrorResponse> {
         self.answer.as_ref()
     }
 
@@ -67,7 +67,7 @@ impl Error {
     }
 
     pub(crate) fn about(self, verb: &str, url: &str) -> Error {
-        Error { subject: format!("cannot {verb} {}: ", inert::line(url)), ..self }
+        Error { subject: format!("cannot {verb} {}: ", escape::line(url)), ..self }
     }
 }
 
@@ -98,5 +98,5 @@ pub(crate) fn too_large(max_bytes: u64) -> Error {
 /// Returns the beginning of a server's text. Its further lines may repeat the request.
 pub(crate) fn excerpt(text: &str) -> String {
     let beginning: String = text.trim().lines().next().unwrap_or_default().chars().take(MAX_EXCERPT).collect();
-    inert::line(&beginning).into_owned()
+    escape::line(&beginning).into_owned()
 }

@@ -46,7 +46,7 @@ pub enum Fault {
 #[derive(Clone, Default)]
 pub struct Memory(Arc<Mutex<State>>);
 
-type Decide = dyn FnMut(Operation, &str) -> Option<Fault> + Send;
+type FaultInjector = dyn FnMut(Operation, &str) -> Option<Fault> + Send;
 
 #[derive(Default)]
 struct State {
@@ -54,7 +54,7 @@ struct State {
     /// The content of each object, and when it was written.
     objects: BTreeMap<String, (Bytes, i64)>,
     /// The fault injector. It has its own lock, so that it can read the objects.
-    decide: Option<Arc<Mutex<Box<Decide>>>>,
+    decide: Option<Arc<Mutex<Box<FaultInjector>>>>,
     clock: Option<Box<dyn Fn() -> i64 + Send>>,
     requests: [u64; 5],
 }
@@ -92,7 +92,7 @@ impl Memory {
 
     /// Sets the fault injector, which gets each request's operation and full key.
     pub fn set_faults(&self, decide: impl FnMut(Operation, &str) -> Option<Fault> + Send + 'static) {
-        let decide: Box<Decide> = Box::new(decide);
+        let decide: Box<FaultInjector> = Box::new(decide);
         self.0.lock().decide = Some(Arc::new(Mutex::new(decide)));
     }
 
@@ -195,7 +195,7 @@ impl Store for Memory {
     }
 
     fn writer(self: Arc<Self>, key: String) -> Box<dyn Writer> {
-        Box::new(Collected { store: self, key, data: Vec::new() })
+        Box::new(MemoryWriter { store: self, key, data: Vec::new() })
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<Object>> {
@@ -226,14 +226,14 @@ impl Store for Memory {
     }
 }
 
-struct Collected {
+struct MemoryWriter {
     store: Arc<Memory>,
     key: String,
     data: Vec<u8>,
 }
 
 #[async_trait]
-impl Writer for Collected {
+impl Writer for MemoryWriter {
     async fn write(&mut self, data: Bytes) -> Result<()> {
         self.data.extend_from_slice(&data);
         Ok(())

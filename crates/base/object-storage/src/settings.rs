@@ -10,7 +10,7 @@ use url::Url;
 use crate::error::{Error, Result, invalid};
 
 /// The hint in error messages on how to enable role credentials.
-pub(crate) const ASK_FOR_ROLE: &str =
+pub(crate) const ROLE_HINT: &str =
     "for the role of this instance or pod, add ?credentials=role to the URL, or set rsm.config.storage.credentials=role";
 
 #[derive(Default)]

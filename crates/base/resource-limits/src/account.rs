@@ -7,24 +7,24 @@ use std::sync::{Arc, Weak};
 
 use ottla_wire::internal::sync::Mutex;
 
-use crate::marks::{Mark, Marks};
+use crate::crash_markers::{CrashMarker, CrashMarkers};
 
 static ALL: Mutex<BTreeMap<PathBuf, Weak<Account>>> = Mutex::new(BTreeMap::new());
 
 pub(crate) struct Account {
-    pub(crate) marks: Marks,
+    pub(crate) marks: CrashMarkers,
     /// The job's page faults since the current memory surge began.
     pub(crate) faults: AtomicU64,
     /// The number of fast runs still needed before the job stops counting as slow.
-    pub(crate) slow_turns: AtomicU32,
-    mark: Mutex<Option<Mark>>,
+    pub(crate) slow_runs: AtomicU32,
+    mark: Mutex<Option<CrashMarker>>,
 }
 
 impl Account {
-    pub(crate) fn of(marks: Marks) -> Arc<Account> {
+    pub(crate) fn of(marks: CrashMarkers) -> Arc<Account> {
         let (mut all, stem) = (ALL.lock(), marks.stem());
         all.get(&stem).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let account = Arc::new(Account { marks, faults: AtomicU64::new(0), slow_turns: AtomicU32::new(0), mark: Mutex::default() });
+            let account = Arc::new(Account { marks, faults: AtomicU64::new(0), slow_runs: AtomicU32::new(0), mark: Mutex::default() });
             all.retain(|_, known| known.strong_count() > 0);
             all.insert(stem, Arc::downgrade(&account));
             account
@@ -39,7 +39,7 @@ impl Account {
         self.mark.lock().is_some()
     }
 
-    /// Writes a crash marker, so that a crash before `acquit` is attributed to this job.
+    /// Writes a crash marker, so that a crash before `clear_blame` is attributed to this job.
     pub(crate) fn blame(&self, reason: &str) {
         let mut mark = self.mark.lock();
         if mark.is_none() {
@@ -47,7 +47,7 @@ impl Account {
         }
     }
 
-    pub(crate) fn acquit(&self) {
+    pub(crate) fn clear_blame(&self) {
         *self.mark.lock() = None;
     }
 }

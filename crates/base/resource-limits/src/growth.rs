@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 /// A surge ends after this long without further growth.
-const CALM: Duration = Duration::from_secs(10);
+const QUIET_PERIOD: Duration = Duration::from_secs(10);
 
 /// The process at one moment. Memory is in pages.
 #[derive(Clone, Copy)]
@@ -18,7 +18,7 @@ pub(crate) struct Sample {
 }
 
 pub(crate) struct Growth {
-    /// The growth in pages within [`CALM`] that starts a surge. A quarter of it sustains one.
+    /// The growth in pages within [`QUIET_PERIOD`] that starts a surge. A quarter of it sustains one.
     step: u64,
     /// The sample at the start of the current surge.
     start: Option<Sample>,
@@ -38,7 +38,7 @@ impl Growth {
     pub(crate) fn note(&mut self, now: Sample) {
         if now.pages >= self.last.pages + if self.is_going_on() { self.step / 4 } else { self.step } {
             (self.start, self.last) = (self.start.or(Some(now)), now);
-        } else if now.at.duration_since(self.last.at) > CALM || now.pages < self.start.unwrap_or(self.last).pages {
+        } else if now.at.duration_since(self.last.at) > QUIET_PERIOD || now.pages < self.start.unwrap_or(self.last).pages {
             (self.start, self.last) = (None, now);
         }
     }
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_answers_only_for_the_growth_that_nothing_else_explains() {
+    fn job_is_charged_only_for_otherwise_unexplained_growth() {
         let began = Instant::now();
         let sample = |seconds, faults, pages| Sample { at: began + Duration::from_secs(seconds), faults, pages };
         let mut growth = Growth::new(100, sample(0, 0, 0));
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_that_fills_slowly_is_no_growth() {
+    fn slow_growth_is_not_a_surge() {
         let began = Instant::now();
         let sample = |seconds| Sample { at: began + Duration::from_secs(seconds), faults: 5 * seconds, pages: 5 * seconds };
         let mut growth = Growth::new(100, sample(0));

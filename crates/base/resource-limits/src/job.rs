@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::account::Account;
-use crate::marks::{Marks, Root, SetAside};
-use crate::turns::Turn;
+use crate::crash_markers::{CrashMarkers, Root, Quarantine};
+use crate::threads::JobScope;
 use crate::watcher;
 
-/// A run this long marks a job as slow, until it has had [`QUICK_TURNS`] faster runs.
-const SLOW_TURN: Duration = Duration::from_millis(200);
-const QUICK_TURNS: u32 = 1000;
+/// A run this long marks a job as slow, until it has had [`QUICK_RUNS`] faster runs.
+const SLOW_RUN: Duration = Duration::from_millis(200);
+const QUICK_RUNS: u32 = 1000;
 
 /// The jobs of one service.
 pub struct Jobs {
@@ -31,11 +31,11 @@ impl Jobs {
     /// Returns a job's handle. Crashes of one `version` do not count against another.
     pub fn job(&self, name: &str, version: &impl Hash) -> Job {
         watcher::start();
-        Job(Account::of(Marks::new(&self.root, &(&self.service, name), version)))
+        Job(Account::of(CrashMarkers::new(&self.root, &(&self.service, name), version)))
     }
 
     /// Clears a job's crash history.
-    pub fn pardon(&self, name: &str) {
+    pub fn clear_crashes(&self, name: &str) {
         self.root.clear(&(&self.service, name));
     }
 }
@@ -45,30 +45,30 @@ pub struct Job(Arc<Account>);
 
 impl Job {
     /// Returns why the job is quarantined, if it has crashed earlier processes.
-    pub fn set_aside(&self) -> Option<SetAside> {
+    pub fn quarantine(&self) -> Option<Quarantine> {
         self.0.marks.verdict()
     }
 
     /// Runs `work`, attributing its memory use and any abort to this job.
     pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
-        let (began, _turn) = (Instant::now(), Turn::begin(&self.0));
+        let (began, _turn) = (Instant::now(), JobScope::begin(&self.0));
         let result = work();
-        if began.elapsed() > SLOW_TURN {
-            self.0.slow_turns.store(QUICK_TURNS, Ordering::Relaxed);
+        if began.elapsed() > SLOW_RUN {
+            self.0.slow_runs.store(QUICK_RUNS, Ordering::Relaxed);
         } else {
-            let _ = self.0.slow_turns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |turns| turns.checked_sub(1));
+            let _ = self.0.slow_runs.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |turns| turns.checked_sub(1));
         }
         result
     }
 
     /// Returns whether a recent run was slow, so that the next should be treated as blocking.
     pub fn is_slow(&self) -> bool {
-        self.0.slow_turns.load(Ordering::Relaxed) > 0
+        self.0.slow_runs.load(Ordering::Relaxed) > 0
     }
 
     /// Records that the job was stopped, so that its memory use is not blamed for a later crash.
     pub fn stopped(&self) {
         self.0.faults.store(0, Ordering::Relaxed);
-        self.0.acquit();
+        self.0.clear_blame();
     }
 }

@@ -4,9 +4,9 @@
 //! |---|---|
 //! | `limits` | the process's file and memory limits |
 //! | `blocking` | blocking work on an async runtime |
-//! | `job`, `account`, `turns` | a job, its resource use, and the thread that runs it |
+//! | `job`, `account`, `threads` | a job, its resource use, and the thread that runs it |
 //! | `watcher`, `growth`, `aborts` | identifying the job that is about to crash the process |
-//! | `marks` | crash marker files for the next process |
+//! | `crash_markers` | crash marker files for the next process |
 //!
 //! Invariant: a job is quarantined only on evidence against that job, never for an unclean shutdown
 //! alone. The evidence needs Linux's `/proc`.
@@ -15,15 +15,15 @@
 
 mod aborts;
 mod account;
-mod aside;
+mod blocking;
 mod growth;
 mod job;
 mod limits;
-mod marks;
-mod turns;
+mod crash_markers;
+mod threads;
 mod watcher;
 
-pub use aside::{aside, polled_aside};
+pub use blocking::{run_blocking, poll_blocking};
 pub use job::{Job, Jobs};
 pub use limits::{files_for_jobs, memory_limit};
-pub use marks::SetAside;
+pub use crash_markers::Quarantine;

@@ -10,15 +10,15 @@ use std::time::{Duration, Instant};
 use crate::account::Account;
 use crate::growth::{Growth, Sample};
 use crate::limits::{allocation_limit, memory_limit};
-use crate::{aborts, turns};
+use crate::{aborts, threads};
 
 const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_IN_GROWTH: Duration = Duration::from_millis(10);
 /// How long an abort waits for the watcher, which may need memory or a lock that it cannot get.
 const ABORT_WAIT: Duration = Duration::from_secs(2);
 /// The bounds on the blame threshold, a third of the memory limit. Ordinary jobs stay below both.
-const LEAST_BYTES: usize = 128 << 20;
-const MOST_BYTES: usize = 512 << 20;
+const MIN_BLAME_BYTES: usize = 128 << 20;
+const MAX_BLAME_BYTES: usize = 512 << 20;
 
 static IS_ABORTING: AtomicBool = AtomicBool::new(false);
 
@@ -42,33 +42,33 @@ pub(crate) fn start() {
 fn sample(stat: &File) -> Option<Sample> {
     let mut bytes = [0; 1024];
     let length = stat.read_at(&mut bytes, 0).ok()?;
-    turns::faults_and_pages(&bytes[..length]).map(|(faults, pages)| Sample { at: Instant::now(), faults, pages })
+    threads::faults_and_pages(&bytes[..length]).map(|(faults, pages)| Sample { at: Instant::now(), faults, pages })
 }
 
 fn watch(stat: &File) {
-    let bytes = (memory_limit() / 3).clamp(LEAST_BYTES, MOST_BYTES);
+    let bytes = (memory_limit() / 3).clamp(MIN_BLAME_BYTES, MAX_BLAME_BYTES);
     let (pages, reason) = ((bytes / rustix::param::page_size()) as u64, format!("its memory had just grown by over {} MiB", bytes >> 20));
     let Some(mut growth) = sample(stat).map(|now| Growth::new(pages / 8, now)) else { return };
     loop {
         thread::park_timeout(if growth.is_going_on() { PAUSE_IN_GROWTH } else { PAUSE });
         let (was_growing, is_aborting) = (growth.is_going_on(), IS_ABORTING.load(Ordering::SeqCst));
         if was_growing {
-            turns::count_running();
+            threads::count_running();
         }
         let Some(now) = sample(stat) else { continue };
         growth.note(now);
         if was_growing != growth.is_going_on() {
-            turns::set_counting(growth.is_going_on());
+            threads::set_counting(growth.is_going_on());
             Account::all().iter().for_each(|account| account.faults.store(0, Ordering::Relaxed));
         }
         let pages_of = |account: &Account| growth.pages_of(account.faults.load(Ordering::Relaxed), now);
         for account in if was_growing { Account::all() } else { Vec::new() } {
-            if pages_of(&account) >= pages { account.blame(&reason) } else { account.acquit() }
+            if pages_of(&account) >= pages { account.blame(&reason) } else { account.clear_blame() }
         }
         if is_aborting {
             // When memory runs out, the allocation that fails may be that of any job.
             let may_lack_memory = allocation_limit().is_some() || Account::all().iter().any(|account| account.is_blamed());
-            let at_fault = turns::account_by_signals(aborts::is_aborting);
+            let at_fault = threads::account_by_signals(aborts::is_aborting);
             let at_fault = at_fault.filter(|account| !may_lack_memory || 2 * pages_of(account) >= growth.pages(now));
             at_fault.iter().for_each(|account| account.blame("it aborted, as after a stack overflow or a failed allocation"));
             return IS_ABORTING.store(false, Ordering::SeqCst);

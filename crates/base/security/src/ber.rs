@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_values_without_a_length_and_strings_in_pieces() {
+    fn reads_indefinite_lengths_and_constructed_strings() {
         let items = Value::read(b"\x30\x80\x24\x80\x04\x01a\x04\x02bc\0\0\x02\x02\x08\0\0\0").unwrap().items().unwrap();
         assert_eq!((items.len(), items[0].octets(), items[1].number()), (2, b"abc".to_vec(), Some(2048)));
     }

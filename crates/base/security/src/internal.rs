@@ -18,19 +18,19 @@ pub use crate::oauth::assertion::sign_jwt;
 pub use crate::renewal::{Fetching, Lease, Renewing};
 pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;
-pub use crate::sasl::no_login::NoLogin;
+pub use crate::sasl::credential_error::CredentialError;
 pub use crate::sasl::server::check_mechanisms;
 use crate::sasl::{ClientExchange, SaslClient};
 use crate::settings::{SettingError, Settings};
 pub use crate::stream::Stream;
 use crate::tls::{CertificateInfo, ClientTls, ServerTls};
 use crate::transport::TlsStream;
-pub use crate::x509::lost_lists::ListedAuthorities;
+pub use crate::x509::missing_crls::ListedAuthorities;
 
 /// The HTTP client of the tools, the services and the connectors.
 pub mod http_client {
     pub use crate::http::client::{HttpClient, Limits, Sending};
-    pub use crate::http::connector::Way;
+    pub use crate::http::connector::ProxyMode;
     pub use crate::http::error::{HttpError, HttpErrorKind};
     pub use crate::http::proxy::{Proxy, Socks};
 }
@@ -52,7 +52,7 @@ pub fn certificates(stream: &TlsStream, tls: &ClientTls) -> Vec<CertificateInfo>
 }
 
 /// Begins a login to the broker `host`, and returns its first message.
-pub async fn begin_login(client: &SaslClient, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), NoLogin> {
+pub async fn begin_login(client: &SaslClient, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), CredentialError> {
     client.begin_at(host, now_ms).await
 }
 
@@ -79,7 +79,7 @@ pub fn jaas_section(name: &str) -> Result<Vec<LoginModule>, SettingError> {
 
 /// Returns why an ACL's host that is written as a network matches no client. `has_networks` says
 /// whether the cluster's metadata.version knows networks.
-pub fn why_network_is_inert(host: &str, has_networks: bool) -> Option<String> {
+pub fn why_cidr_never_matches(host: &str, has_networks: bool) -> Option<String> {
     match host.contains('/').then(|| Network::parse(host))? {
         Err(_) => Some(format!("'{host}' is not a network such as 10.0.0.0/8")),
         Ok(_) if has_networks => None,

@@ -17,7 +17,7 @@ pub(crate) const CIPHER_SUITES: [&str; 2] = ["jdk.tls.client.cipherSuites", "jdk
 /// The system properties that enable revocation checking.
 pub(crate) const REVOCATION: [&str; 2] = ["com.sun.net.ssl.checkRevocation", "com.sun.security.enableCRLDP"];
 /// The system properties that Java uses only for HTTPS, each with its Kafka equivalent.
-pub(crate) const OF_HTTPS: [(&str, &str); 5] = [
+pub(crate) const HTTPS_PROPERTIES: [(&str, &str); 5] = [
     ("https.protocols", "ssl.enabled.protocols"),
     ("https.cipherSuites", "ssl.cipher.suites"),
     ("javax.net.ssl.keyStore", "ssl.keystore.location"),
@@ -52,7 +52,7 @@ const PACKAGES: [&str; 15] = [
 
 /// The prefixes of system properties that are safe to ignore: they concern Kerberos, JVM internals,
 /// or TLS features that ottla never uses.
-const WITHOUT_BEARING: [&str; 28] = [
+const IGNORED_PREFIXES: [&str; 28] = [
     "com.sun.security.enableAIAcaIssuers",
     "com.sun.security.onlyCheckRevocationOfEECert",
     "java.security.auth.debug",
@@ -84,7 +84,7 @@ const WITHOUT_BEARING: [&str; 28] = [
 ];
 
 /// System properties that are accepted only with the listed values.
-const WITH_USUAL_VALUES: [(&str, &[&str]); 7] = [
+const ALLOWED_VALUES: [(&str, &[&str]); 7] = [
     ("com.redhat.fips", &["false"]),
     ("javax.net.ssl.keyStoreProvider", &["SUN", "SunJSSE"]),
     ("javax.net.ssl.trustStoreProvider", &["SUN", "SunJSSE"]),
@@ -106,14 +106,14 @@ pub(crate) fn get(name: &str) -> Result<Option<&'static SystemProperty>, Setting
 /// Rejects the TLS system properties that ottla cannot apply.
 pub(crate) fn check_for_tls() -> Result<(), SettingError> {
     let obeyed = [JAAS_FILE, TRUSTSTORE, TRUSTSTORE_PASSWORD, NAMED_GROUPS];
-    let obeyed = [&obeyed[..], &PROTOCOLS, &CIPHER_SUITES, &REVOCATION, &OF_HTTPS.map(|(name, _)| name)].concat();
+    let obeyed = [&obeyed[..], &PROTOCOLS, &CIPHER_SUITES, &REVOCATION, &HTTPS_PROPERTIES.map(|(name, _)| name)].concat();
     let is_refused = |SystemProperty { name, value, .. }: &&SystemProperty| {
         let begins_with = |beginnings: &[&str]| beginnings.iter().any(|beginning| name.starts_with(beginning));
         let is_usual = |(known, usual): &(&str, &[&str])| known == name && usual.iter().any(|usual| usual.eq_ignore_ascii_case(value));
         begins_with(&PACKAGES)
-            && !begins_with(&WITHOUT_BEARING)
+            && !begins_with(&IGNORED_PREFIXES)
             && !obeyed.contains(&name.as_str())
-            && !WITH_USUAL_VALUES.iter().any(is_usual)
+            && !ALLOWED_VALUES.iter().any(is_usual)
     };
     let refused: Vec<String> = all()?.iter().filter(is_refused).map(ToString::to_string).collect();
     if refused.is_empty() {

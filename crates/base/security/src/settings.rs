@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_prefix_counts() {
+    fn longest_prefix_takes_precedence() {
         let node = Settings::from_iter([("a", "1"), ("b", "1"), ("listener.name.x.a", "2"), ("listener.name.x.plain.a", " 3 ")]);
         let plain = node.of_listener("X").of_mechanism("PLAIN");
         assert_eq!([node.of_listener("Y").text("a"), node.of_listener("X").text("a"), plain.text("a")], [Some("1"), Some("2"), Some("3")]);

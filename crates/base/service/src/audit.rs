@@ -9,33 +9,33 @@ use std::time::{Duration, Instant};
 use ottla_wire::internal::sync::Mutex;
 use tracing::{info, warn};
 
-const REFUSALS_AT_ONCE: u32 = 1000;
-const TIME_FOR_A_REFUSAL: Duration = Duration::from_millis(100);
+const DENIAL_BURST: u32 = 1000;
+const DENIAL_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of client-supplied characters in a log line.
 const MAX_QUOTED: usize = 300;
 
 /// The denial rate limiter: its virtual clock, and the number of suppressed lines.
-static REFUSALS: Mutex<(Option<Instant>, u64)> = Mutex::new((None, 0));
+static DENIAL_LIMITER: Mutex<(Option<Instant>, u64)> = Mutex::new((None, 0));
 
-pub(crate) fn cut(text: &str) -> String {
+pub(crate) fn truncated(text: &str) -> String {
     text.char_indices().nth(MAX_QUOTED).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
 }
 
 pub(crate) fn changed(service: &str, who: &dyn Display, what: &str) {
-    info!("{service}: {who}: {}", cut(what));
+    info!("{service}: {who}: {}", truncated(what));
 }
 
 pub(crate) fn refused(service: &str, who: &dyn Display, what: &str, why: &str) {
     let left_out = {
-        let ((paid_at, left_out), now) = (&mut *REFUSALS.lock(), Instant::now());
+        let ((paid_at, left_out), now) = (&mut *DENIAL_LIMITER.lock(), Instant::now());
         let paid = paid_at.map_or(now, |at| at.max(now));
-        if paid > now + TIME_FOR_A_REFUSAL * REFUSALS_AT_ONCE {
+        if paid > now + DENIAL_INTERVAL * DENIAL_BURST {
             *left_out += 1;
             return;
         }
-        *paid_at = Some(paid + TIME_FOR_A_REFUSAL);
+        *paid_at = Some(paid + DENIAL_INTERVAL);
         std::mem::take(left_out)
     };
     let more = if left_out > 0 { format!(" ({left_out} earlier denials were not logged)") } else { String::new() };
-    warn!("{service}: refused {who}: {}: {}{more}", cut(what), cut(why));
+    warn!("{service}: refused {who}: {}: {}{more}", truncated(what), truncated(why));
 }

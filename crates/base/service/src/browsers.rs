@@ -16,7 +16,7 @@ const PRIVATE_DOMAINS: [&str; 4] = ["internal", "local", "localdomain", "svc"];
 
 /// The host names under which a server accepts requests.
 #[derive(Clone, Debug, Default)]
-pub struct Names {
+pub struct AllowedHosts {
     /// The allowed names besides localhost and IP addresses.
     pub own: Vec<String>,
     /// The config key that adds a name, for error messages.
@@ -36,24 +36,24 @@ pub struct Pages {
 }
 
 #[derive(Debug)]
-pub(crate) struct Browsers {
+pub(crate) struct CrossSiteGuard {
     /// The origins whose pages may use the API. `*` stands for all.
     origins: Vec<String>,
-    names: Names,
+    names: AllowedHosts,
     checks_host: bool,
 }
 
-impl Browsers {
+impl CrossSiteGuard {
     /// `is_local` means that the server has neither a login nor a port that other machines reach.
     /// Otherwise its clients may know it by any name.
-    pub(crate) fn new(mut names: Names, mut origins: Vec<String>, is_local: bool) -> Browsers {
+    pub(crate) fn new(mut names: AllowedHosts, mut origins: Vec<String>, is_local: bool) -> CrossSiteGuard {
         let checks_host = names.pages.as_ref().map_or(is_local, |pages| !pages.are_guarded);
         origins.extend(names.pages.iter().flat_map(|pages| pages.origins.clone()));
         if checks_host && names.include_private {
             names.own.push(rustix::system::uname().nodename().to_string_lossy().into_owned());
-            names.own.extend(names_in(&std::fs::read_to_string("/etc/hosts").unwrap_or_default()));
+            names.own.extend(loopback_names(&std::fs::read_to_string("/etc/hosts").unwrap_or_default()));
         }
-        Browsers { origins, names, checks_host }
+        CrossSiteGuard { origins, names, checks_host }
     }
 
     /// Rejects a cross-site request, with the reason and the setting that would allow it.
@@ -85,7 +85,7 @@ impl Browsers {
 }
 
 /// Returns a hosts file's names for loopback addresses, which no remote site can use.
-fn names_in(hosts: &str) -> Vec<String> {
+fn loopback_names(hosts: &str) -> Vec<String> {
     let lines = hosts.lines().map(|line| line.split('#').next().unwrap_or_default().split_whitespace());
     let local = lines.filter_map(|mut words| words.next()?.parse::<IpAddr>().ok()?.is_loopback().then_some(words));
     local.flatten().map(str::to_owned).collect()
@@ -95,14 +95,14 @@ fn names_in(hosts: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn admits(names: &Names, host: &str) -> bool {
-        let browsers = Browsers::new(names.clone(), Vec::new(), true);
+    fn admits(names: &AllowedHosts, host: &str) -> bool {
+        let browsers = CrossSiteGuard::new(names.clone(), Vec::new(), true);
         browsers.check(&HeaderMap::from_iter([(HOST, host.parse().unwrap())]), false).is_ok()
     }
 
     #[test]
     fn only_the_names_of_this_machine_reach_a_local_server() {
-        let names = Names { own: vec!["Proxy".to_owned()], ..Names::default() };
+        let names = AllowedHosts { own: vec!["Proxy".to_owned()], ..AllowedHosts::default() };
         let own = ["localhost:8083", "LOCALHOST.", "a.localhost", "127.0.0.1:1", "[::1]:1", "[::1]", "proxy:80"];
         assert_eq!(own.map(|host| admits(&names, host)), [true; 7]);
         let others = ["example.com:8083", "localhost.example.com", "127.0.0.1.example.com", "notlocalhost"];
@@ -111,10 +111,10 @@ mod tests {
 
     #[test]
     fn the_names_of_containers_are_private() {
-        let names = Names { include_private: true, ..Names::default() };
+        let names = AllowedHosts { include_private: true, ..AllowedHosts::default() };
         let private = ["schema-registry:8081", "host.docker.internal:8081", "registry.kafka.svc.cluster.local"];
         assert_eq!(private.map(|host| admits(&names, host)), [true; 3]);
         assert_eq!(["other.test:8081", "internal.example.com"].map(|host| admits(&names, host)), [false; 2]);
-        assert_eq!(names_in("127.0.1.1 a.example b # c\n10.0.0.1 d\n# 127.0.0.1 e"), ["a.example", "b"]);
+        assert_eq!(loopback_names("127.0.1.1 a.example b # c\n10.0.0.1 d\n# 127.0.0.1 e"), ["a.example", "b"]);
     }
 }

@@ -16,37 +16,37 @@ use ottla_wire::protocol::acls::ResourceType;
 
 use crate::audit;
 use crate::cluster_users::ClusterUser;
-use crate::shares::Holder;
+use crate::shares::ClientKey;
 
 /// How often a long-running request rechecks its user's permissions.
 const RECHECK: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
-pub(crate) enum Rights {
+pub(crate) enum Permissions {
     /// The service has no login, or its operator has named the user in a password file.
     #[default]
     All,
     /// As `All`, except for the internal topics of other services.
     AllBut(Arc<[String]>),
     /// What the cluster's ACLs allow.
-    OfCluster(ClusterUser),
+    ClusterAcls(ClusterUser),
 }
 
 #[derive(Clone, Debug)]
 pub struct Caller {
-    request: Arc<Asked>,
-    rights: Rights,
+    request: Arc<RequestInfo>,
+    rights: Permissions,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct RequestInfo {
     service: &'static str,
     address: IpAddr,
     /// The method and the path.
     line: String,
     login: Option<HeaderValue>,
     user: OnceLock<Arc<str>>,
-    has_refusal: AtomicBool,
+    denial_logged: AtomicBool,
 }
 
 /// An authorization failure. The message names the missing permission.
@@ -63,8 +63,8 @@ impl Default for Caller {
 
 impl Caller {
     pub(crate) fn new(service: &'static str, address: IpAddr, line: String, login: Option<HeaderValue>) -> Caller {
-        let request = Asked { service, address: address.to_canonical(), line, login, user: OnceLock::new(), has_refusal: false.into() };
-        Caller { request: Arc::new(request), rights: Rights::All }
+        let request = RequestInfo { service, address: address.to_canonical(), line, login, user: OnceLock::new(), denial_logged: false.into() };
+        Caller { request: Arc::new(request), rights: Permissions::All }
     }
 
     /// Returns the request's caller; for an internal request, the service itself.
@@ -72,7 +72,7 @@ impl Caller {
         request.extensions().get().cloned().unwrap_or_default()
     }
 
-    pub(crate) fn with_rights(self, rights: Rights) -> Caller {
+    pub(crate) fn with_permissions(self, rights: Permissions) -> Caller {
         Caller { rights, ..self }
     }
 
@@ -109,32 +109,32 @@ impl Caller {
 
     /// Names the user for the log. An API with sessions of its own calls this.
     pub fn set_user(&self, name: &str) {
-        let _ = self.request.user.set(audit::cut(name).into());
+        let _ = self.request.user.set(audit::truncated(name).into());
     }
 
-    pub fn holder(&self) -> Holder {
-        self.request.user.get().map_or_else(|| Holder::at(self.request.address), |user| Holder::User(Arc::clone(user)))
+    pub fn holder(&self) -> ClientKey {
+        self.request.user.get().map_or_else(|| ClientKey::at(self.request.address), |user| ClientKey::User(Arc::clone(user)))
     }
 
     /// Returns whether the caller has unrestricted access.
     pub fn may_do_all(&self) -> bool {
-        matches!(self.rights, Rights::All)
+        matches!(self.rights, Permissions::All)
     }
 
     /// Returns whether the cluster's ACLs determine the caller's permissions.
-    pub fn is_of_cluster(&self) -> bool {
-        matches!(self.rights, Rights::OfCluster(_))
+    pub fn uses_cluster_acls(&self) -> bool {
+        matches!(self.rights, Permissions::ClusterAcls(_))
     }
 
     pub fn may(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
         match &self.rights {
-            Rights::All => true,
-            Rights::AllBut(kept) => {
+            Permissions::All => true,
+            Permissions::AllBut(kept) => {
                 resource.resource_type != ResourceType::Topic
                     || operation == AclOperation::Describe
                     || kept.iter().all(|topic| topic != resource.name)
             }
-            Rights::OfCluster(user) => user.may(self.request.address, operation, resource),
+            Permissions::ClusterAcls(user) => user.may(self.request.address, operation, resource),
         }
     }
 
@@ -143,9 +143,9 @@ impl Caller {
         if self.may(operation, resource) {
             return Ok(());
         }
-        let (user, name) = (self.request.user.get().map_or("", |user| user), audit::cut(resource.name));
+        let (user, name) = (self.request.user.get().map_or("", |user| user), audit::truncated(resource.name));
         Err(self.deny(match (&self.rights, resource.resource_type) {
-            (Rights::AllBut(_), _) => format!("The topic {name} holds the state of another service; ask that service instead"),
+            (Permissions::AllBut(_), _) => format!("The topic {name} holds the state of another service; ask that service instead"),
             (_, ResourceType::Cluster) => format!("User:{user} lacks {operation:?} on the cluster; ask an administrator for that ACL"),
             _ => format!("User:{user} lacks {operation:?} on the topic {name}; ask an administrator for that ACL"),
         }))
@@ -158,12 +158,12 @@ impl Caller {
     }
 
     /// Waits until the user's password, or `operation` on one of the topics, is revoked.
-    pub async fn loses(&self, operation: AclOperation, topics: &[String]) -> Denied {
-        let Rights::OfCluster(user) = &self.rights else { return std::future::pending().await };
+    pub async fn until_revoked(&self, operation: AclOperation, topics: &[String]) -> Denied {
+        let Permissions::ClusterAcls(user) = &self.rights else { return std::future::pending().await };
         loop {
             tokio::time::sleep(RECHECK).await;
             let now = match user.renewed().await {
-                Ok(Some(user)) => self.clone().with_rights(Rights::OfCluster(user)),
+                Ok(Some(user)) => self.clone().with_permissions(Permissions::ClusterAcls(user)),
                 Ok(None) => return self.deny("The brokers no longer accept your password".to_owned()),
                 // Safe to skip: no records flow while the brokers are unreachable.
                 Err(_) => continue,
@@ -183,7 +183,7 @@ impl Caller {
 
     /// Logs a denial to the audit log, at most once per request.
     pub fn refused(&self, why: &str) {
-        if !self.request.has_refusal.swap(true, Ordering::Relaxed) {
+        if !self.request.denial_logged.swap(true, Ordering::Relaxed) {
             audit::refused(self.request.service, self, &self.request.line, why);
         }
     }

@@ -25,8 +25,8 @@ use tokio::time::Instant;
 const CLIENT_ID: &str = "ottla-logins";
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 /// How long a successful password check is cached.
-pub const LOGIN_HOLDS: Duration = Duration::from_secs(5);
-const ACLS_HOLD: Duration = Duration::from_millis(250);
+pub const LOGIN_CACHE_TTL: Duration = Duration::from_secs(5);
+const ACL_CACHE_TTL: Duration = Duration::from_millis(250);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Properties = BTreeMap<String, String>;
@@ -63,7 +63,7 @@ pub fn mechanisms(own: &Properties) -> Vec<&'static str> {
 }
 
 #[derive(Debug)]
-struct Accepted {
+struct CachedLogin {
     password: Secret,
     mechanism: &'static str,
     at: Instant,
@@ -77,7 +77,7 @@ pub struct ClusterUsers {
     admin: OnceCell<Admin>,
     /// The ACLs, and when the brokers were asked for them.
     acls: tokio::sync::Mutex<Option<(Arc<Authorizer>, Instant)>>,
-    accepted: Mutex<HashMap<String, Accepted>>,
+    accepted: Mutex<HashMap<String, CachedLogin>>,
 }
 
 impl std::fmt::Debug for ClusterUsers {
@@ -124,7 +124,7 @@ impl ClusterUsers {
     async fn accepts(&self, user: &str, password: &Secret) -> Result<bool, ClientError> {
         let mut mechanisms = mechanisms(&self.client);
         if let Some(known) = self.accepted.lock().get(user).filter(|known| known.password.matches(password.expose().as_bytes())) {
-            if known.at.elapsed() < LOGIN_HOLDS {
+            if known.at.elapsed() < LOGIN_CACHE_TTL {
                 return Ok(true);
             }
             mechanisms.shared_sort_by_key(|mechanism| *mechanism != known.mechanism);
@@ -134,7 +134,7 @@ impl ClusterUsers {
             match connect(with_login(&self.client, user, password, mechanism)).await {
                 Ok(cluster) => {
                     cluster.close();
-                    self.accepted.lock().insert(user.to_owned(), Accepted { password: password.clone(), mechanism, at });
+                    self.accepted.lock().insert(user.to_owned(), CachedLogin { password: password.clone(), mechanism, at });
                     return Ok(true);
                 }
                 Err(error) if matches!(error.authentication(), Some(AuthenticationError::Login(_) | AuthenticationError::Mechanism(_))) => {
@@ -149,7 +149,7 @@ impl ClusterUsers {
 
     async fn acls(&self) -> Result<Arc<Authorizer>, ClientError> {
         let (wanted_at, mut known) = (Instant::now(), self.acls.lock().await);
-        if let Some((acls, _)) = known.as_ref().filter(|(_, at)| *at + ACLS_HOLD > wanted_at) {
+        if let Some((acls, _)) = known.as_ref().filter(|(_, at)| *at + ACL_CACHE_TTL > wanted_at) {
             return Ok(Arc::clone(acls));
         }
         let (asked_at, mut acls, mut random) = (Instant::now(), self.rules.clone(), Random::from_entropy());
@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_typed_login_replaces_the_clients_own_and_stays_text() {
+    fn user_credentials_replace_the_clients_and_are_escaped() {
         let own = [("sasl.jaas.config", "own"), ("sasl.login.class", "own"), ("security.protocol", "ssl")];
         let own: Properties = own.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         for typed in ["a\" tokenauth=\"true", "${file:/secrets:password}", "back\\$1\nline"] {

@@ -22,7 +22,7 @@ pub(crate) const METRICS: &str = "/metrics";
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The server that the endpoint reports on.
-pub trait Observed: Send + Sync {
+pub trait Monitored: Send + Sync {
     /// Returns the text of all metrics with their current values.
     fn metrics(&self, format: Format) -> Pending<'_, String>;
 
@@ -48,7 +48,7 @@ pub enum Failure {
     /// The connection was still open at its time limit, so the endpoint closed it.
     TooLong(SocketAddr),
     /// The connection was idle, and was evicted for a new one.
-    Silent(SocketAddr),
+    Evicted(SocketAddr),
 }
 
 pub fn is_probe(path: &str) -> bool {
@@ -56,7 +56,7 @@ pub fn is_probe(path: &str) -> bool {
 }
 
 /// Answers a probe or `/metrics`.
-pub(crate) async fn answer(observed: &dyn Observed, request: &Request<Incoming>) -> Response<Bytes> {
+pub(crate) async fn answer(observed: &dyn Monitored, request: &Request<Incoming>) -> Response<Bytes> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return line(StatusCode::METHOD_NOT_ALLOWED, "only GET");
     }
@@ -67,11 +67,11 @@ pub(crate) async fn answer(observed: &dyn Observed, request: &Request<Incoming>)
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
             response
         }
-        "/health" => verdict(observed.unhealthy()),
-        "/serving" => verdict(observed.unhealthy().or_else(|| observed.not_serving())),
+        "/health" => probe_response(observed.unhealthy()),
+        "/serving" => probe_response(observed.unhealthy().or_else(|| observed.not_serving())),
         _ => {
             let objection = observed.unhealthy().or_else(|| observed.not_serving()).map(str::to_owned);
-            verdict(objection.or_else(|| observed.unready()).as_deref())
+            probe_response(objection.or_else(|| observed.unready()).as_deref())
         }
     }
 }
@@ -92,7 +92,7 @@ fn accepted<'a>(accept: impl Iterator<Item = &'a str>) -> Format {
     if open_metrics > 0.0 && open_metrics >= others { Format::OpenMetrics } else { Format::Text }
 }
 
-fn verdict(objection: Option<&str>) -> Response<Bytes> {
+fn probe_response(objection: Option<&str>) -> Response<Bytes> {
     match objection {
         None => line(StatusCode::OK, "ok"),
         Some(text) => line(StatusCode::SERVICE_UNAVAILABLE, text),

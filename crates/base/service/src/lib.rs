@@ -6,7 +6,7 @@
 //! | Security | cross-site checks ([`browsers`]), [`logins`] and their [`throttle`], [`cluster_users`], [`caller`] permissions, per-client limits ([`shares`]), `audit` |
 //! | Configuration | [`rest_config`], environment [`variables`] |
 //! | Monitoring | [`endpoint`], [`metrics_port`], [`exposition`], [`loggers`] |
-//! | Process | [`signals`], [`open_files`], co-located services ([`companion`]) |
+//! | Process | [`signals`], [`open_files`], co-located services ([`colocated`]) |
 //!
 //! Invariant: it knows a broker only as a client does, so it never uses `ottla-log` or `ottla-node`.
 //! Invariant: only `audit` writes to the log. All else reports to its caller, so that each line has
@@ -18,7 +18,7 @@ mod audit;
 pub mod browsers;
 pub mod caller;
 pub mod cluster_users;
-pub mod companion;
+pub mod colocated;
 pub mod endpoint;
 pub mod exposition;
 pub mod http_server;

@@ -179,9 +179,9 @@ pub enum LogFormat {
 }
 
 /// A `tracing` layer that registers the logger name of each callsite.
-struct Seeing;
+struct LoggerDiscovery;
 
-impl<S: Subscriber> Layer<S> for Seeing {
+impl<S: Subscriber> Layer<S> for LoggerDiscovery {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         loggers().see(&logger_name(metadata.target()));
         Interest::always()
@@ -216,7 +216,7 @@ pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result
         LogFormat::Text => (Some(lines), None),
         LogFormat::Json => (None, Some(json::Lines)),
     };
-    let _ = tracing_subscriber::registry().with(filter).with(plain).with(objects).with(Seeing).try_init();
+    let _ = tracing_subscriber::registry().with(filter).with(plain).with(objects).with(LoggerDiscovery).try_init();
     Ok(())
 }
 
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_logger_has_the_level_of_the_nearest_around_it() {
+    fn logger_inherits_level_from_nearest_ancestor() {
         let loggers = Loggers::new("INFO");
         loggers.see("ottla::broker::quota::rate");
         loggers.set_level("ottla::broker", Some("DEBUG")).expect("set");

@@ -9,7 +9,7 @@ use ottla_client::ClientError;
 use ottla_security::secret::Secret;
 use ottla_wire::common::properties;
 
-use crate::caller::{Caller, Rights};
+use crate::caller::{Caller, Permissions};
 use crate::cluster_users::ClusterUsers;
 use crate::throttle::Throttle;
 
@@ -40,7 +40,7 @@ impl Users {
                 // A line without a separator may be a password, so the message does not repeat it.
                 _ if password.is_empty() => return Err(format!("user {} in alphabetical order has no password", number + 1)),
                 Some(("MD5", hash)) => (hash.to_ascii_lowercase(), true),
-                Some(("OBF", hidden)) => (reveal(hidden).ok_or_else(|| format!("the OBF: password of {name:?} is malformed"))?, false),
+                Some(("OBF", hidden)) => (deobfuscate(hidden).ok_or_else(|| format!("the OBF: password of {name:?} is malformed"))?, false),
                 Some((kind @ ("CRYPT" | "MD"), _)) => {
                     return Err(format!(
                         "{name:?} has a password of the kind {kind}:, which is not supported; use MD5:, OBF: or plain text"
@@ -76,7 +76,7 @@ impl Users {
 
 /// Undoes Jetty's obfuscation, which has four digits of base 36 for each byte, and a `U` before
 /// those of a byte outside ASCII.
-fn reveal(mut hidden: &str) -> Option<String> {
+fn deobfuscate(mut hidden: &str) -> Option<String> {
     let mut bytes = Vec::new();
     while !hidden.is_empty() {
         let wide = hidden.strip_prefix('U');
@@ -104,7 +104,7 @@ pub struct Logins {
 
 /// Why authentication failed.
 #[derive(Debug)]
-pub(crate) enum Unwelcome {
+pub(crate) enum AuthError {
     /// The reason is only for the log.
     Unknown(&'static str),
     LacksRole,
@@ -118,7 +118,7 @@ impl Logins {
     }
 
     /// Returns whether the passwords are those of the cluster.
-    pub fn are_of_cluster(&self) -> bool {
+    pub fn uses_cluster_users(&self) -> bool {
         self.users.cluster.is_some()
     }
 
@@ -128,26 +128,26 @@ impl Logins {
     }
 
     /// Records the claimed user name, authenticates the caller and returns its permissions.
-    pub(crate) async fn check(&self, throttle: &Throttle, caller: &Caller) -> Result<Rights, Unwelcome> {
-        const WRONG: Unwelcome = Unwelcome::Unknown("wrong user or password");
-        let (name, password) = caller.credentials().ok_or(Unwelcome::Unknown("no login"))?;
+    pub(crate) async fn check(&self, throttle: &Throttle, caller: &Caller) -> Result<Permissions, AuthError> {
+        const WRONG: AuthError = AuthError::Unknown("wrong user or password");
+        let (name, password) = caller.credentials().ok_or(AuthError::Unknown("no login"))?;
         caller.set_user(&String::from_utf8_lossy(&name));
         let check = async {
             let name = str::from_utf8(&name).map_err(|_| WRONG)?;
             if let Some(user) = self.users.authenticate(name, &password) {
                 return Ok((
                     &user.roles[..],
-                    if self.kept_topics.is_empty() { Rights::All } else { Rights::AllBut(Arc::clone(&self.kept_topics)) },
+                    if self.kept_topics.is_empty() { Permissions::All } else { Permissions::AllBut(Arc::clone(&self.kept_topics)) },
                 ));
             }
             let (Some(cluster), Ok(password)) = (&self.users.cluster, str::from_utf8(&password)) else { return Err(WRONG) };
             // Boxed, so that other requests do not pay for the size of a client's future.
-            let user = Box::pin(cluster.admit(name, &Secret::new(password))).await.map_err(Unwelcome::Unchecked)?;
-            Ok((&[][..], Rights::OfCluster(user.ok_or(WRONG)?)))
+            let user = Box::pin(cluster.admit(name, &Secret::new(password))).await.map_err(AuthError::Unchecked)?;
+            Ok((&[][..], Permissions::ClusterAcls(user.ok_or(WRONG)?)))
         };
         let (roles, rights) = throttle.attempt(caller.address(), (&name, &password), check).await?;
         let admits = |role: &String| role == "**" || roles.iter().any(|own| role == "*" || own == role);
-        if self.roles.iter().any(admits) { Ok(rights) } else { Err(Unwelcome::LacksRole) }
+        if self.roles.iter().any(admits) { Ok(rights) } else { Err(AuthError::LacksRole) }
     }
 }
 
@@ -164,17 +164,17 @@ mod tests {
         Logins { roles, open_paths: vec!["/v1/*".to_owned()], ..Logins::for_all("", Users::parse(file).expect("valid")) }
     }
 
-    async fn check(roles: &[&str], credentials: &str) -> Result<Rights, Unwelcome> {
+    async fn check(roles: &[&str], credentials: &str) -> Result<Permissions, AuthError> {
         let login = format!("basic {}", STANDARD.encode(credentials)).parse().expect("a header");
         logins(roles).check(&Throttle::default(), &Caller::new("", [127, 0, 0, 1].into(), String::new(), Some(login))).await
     }
 
     #[tokio::test(start_paused = true)]
-    async fn each_kind_of_password_admits_only_itself() {
+    async fn each_password_format_accepts_only_the_right_password() {
         for user in ["ann", "bob", "cy"] {
             assert!(check(&["**"], &format!("{user}:secret")).await.is_ok(), "{user}");
             for guess in ["", "secre", "5ebe2294ecd0e0f08eab7690d2a6ee69", "OBF:1yta1t331v8w1v9q1t331ytc"] {
-                assert!(matches!(check(&["**"], &format!("{user}:{guess}")).await, Err(Unwelcome::Unknown(_))), "{user}:{guess}");
+                assert!(matches!(check(&["**"], &format!("{user}:{guess}")).await, Err(AuthError::Unknown(_))), "{user}:{guess}");
             }
         }
     }
@@ -182,9 +182,9 @@ mod tests {
     #[tokio::test]
     async fn a_user_needs_a_role_except_on_open_paths() {
         assert!(check(&["admin"], "ann:secret").await.is_ok());
-        assert!(matches!(check(&["admin"], "bob:secret").await, Err(Unwelcome::LacksRole)));
+        assert!(matches!(check(&["admin"], "bob:secret").await, Err(AuthError::LacksRole)));
         assert!(check(&["*"], "bob:secret").await.is_ok());
-        assert!(matches!(check(&["*"], "cy:secret").await, Err(Unwelcome::LacksRole)));
+        assert!(matches!(check(&["*"], "cy:secret").await, Err(AuthError::LacksRole)));
         assert_eq!(["/v1/metadata", "/v10"].map(|path| logins(&["admin"]).is_open(path)), [true, false]);
     }
 

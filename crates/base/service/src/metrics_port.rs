@@ -13,8 +13,8 @@ use ottla_security::secret::Secret;
 use ottla_security::tls::ServerTls;
 use tokio::net::TcpListener;
 
-use crate::browsers::Names;
-use crate::endpoint::{Failure, Observed, Pending, line};
+use crate::browsers::AllowedHosts;
+use crate::endpoint::{Failure, Monitored, Pending, line};
 use crate::exposition::Format;
 use crate::http_server::{self, Api, Limits, Listener, Options};
 use crate::logins::{Logins, Users};
@@ -39,17 +39,17 @@ pub struct Guard {
     pub host: Option<String>,
 }
 
-struct Port(Arc<dyn Observed>);
+struct Port(Arc<dyn Monitored>);
 
 /// Serves the port until the future is dropped.
-pub fn serve(observed: Arc<dyn Observed>, guard: Guard, sockets: Vec<TcpListener>) -> Pending<'static, ()> {
+pub fn serve(observed: Arc<dyn Monitored>, guard: Guard, sockets: Vec<TcpListener>) -> Pending<'static, ()> {
     let logins = guard.login.map(|login| {
         let (mut users, (user, password)) = (Users::default(), login.expose().split_once(':').unwrap_or_default());
         users.add(user, Secret::new(password));
         Logins::for_all("metrics", users)
     });
     let key = "a password for the metrics, with which any name is allowed";
-    let names = Names { own: Vec::from_iter(guard.host), key, include_private: true, pages: None };
+    let names = AllowedHosts { own: Vec::from_iter(guard.host), key, include_private: true, pages: None };
     let listeners = sockets.into_iter().map(|socket| Listener { socket, tls: guard.tls.clone() }).collect();
     let options = Options { name: "metrics", names, logins, cors: None, limits: LIMITS };
     http_server::serve(Arc::new(Port(observed)), options, listeners, Box::pin(std::future::pending()))
@@ -83,7 +83,7 @@ impl Api for Port {
     }
 }
 
-impl Observed for Port {
+impl Monitored for Port {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         self.0.metrics(format)
     }
@@ -121,7 +121,7 @@ mod tests {
         failures: UnboundedSender<Failure>,
     }
 
-    impl Observed for Server {
+    impl Monitored for Server {
         fn metrics(&self, format: Format) -> Pending<'_, String> {
             Box::pin(async move { format!("{format:?}\n") })
         }
@@ -184,14 +184,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn silent_connections_give_way_to_a_probe() {
+    async fn idle_connections_are_evicted_for_a_probe() {
         let (address, mut reported) = start([None; 3]).await;
         let mut silent = Vec::new();
         for _ in 0..MAX_CONNECTIONS {
             silent.push(TcpStream::connect(address).await.expect("connected"));
         }
         assert_eq!(ask(address, "GET /health").await, "200 ok");
-        assert!(matches!(reported.recv().await, Some(Failure::Silent(_))));
+        assert!(matches!(reported.recv().await, Some(Failure::Evicted(_))));
         assert_eq!(silent[0].read(&mut [0; 1]).await.expect("closed"), 0);
     }
 }

@@ -8,13 +8,13 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// fails, the process continues with the old limit.
 pub fn raise_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    let most = if cfg!(target_os = "macos") { Some(most_on_macos(maximum, cap_of_macos())) } else { maximum };
+    let most = if cfg!(target_os = "macos") { Some(max_on_macos(maximum, cap_of_macos())) } else { maximum };
     let _ = setrlimit(Resource::Nofile, Rlimit { current: most, maximum });
 }
 
 /// Returns the effective open file limit on macOS, whose "unlimited" hard limit has a hidden cap. A
 /// higher soft limit fails or is ignored, and the broker needs the real number.
-fn most_on_macos(maximum: Option<u64>, cap: Option<u64>) -> u64 {
+fn max_on_macos(maximum: Option<u64>, cap: Option<u64>) -> u64 {
     /// What setrlimit(2) of macOS advises, and the JVM takes.
     const OPEN_MAX: u64 = 10_240;
     cap.unwrap_or(OPEN_MAX).min(maximum.unwrap_or(u64::MAX))
@@ -38,7 +38,7 @@ mod tests {
         for (maximum, cap, most) in
             [(None, Some(61_440), 61_440), (None, None, 10_240), (Some(200), Some(61_440), 200), (Some(200), None, 200)]
         {
-            assert_eq!(most_on_macos(maximum, cap), most, "{maximum:?} and {cap:?}");
+            assert_eq!(max_on_macos(maximum, cap), most, "{maximum:?} and {cap:?}");
         }
     }
 }

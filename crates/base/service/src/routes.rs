@@ -61,7 +61,7 @@ pub const fn route<Handler>(method: &'static str, path: &'static str, rules: Rul
 
 /// Why a table has no route for a request.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Miss {
+pub enum NoRoute {
     Path,
     /// The path has only these methods.
     Method(Vec<&'static str>),
@@ -86,11 +86,11 @@ fn fits(pattern: &str, path: &[impl AsRef<str>]) -> bool {
 }
 
 /// Returns the first route that fits.
-pub fn find<'t, Handler>(table: &'t [Route<Handler>], method: &Method, path: &[impl AsRef<str>]) -> Result<&'t Route<Handler>, Miss> {
+pub fn find<'t, Handler>(table: &'t [Route<Handler>], method: &Method, path: &[impl AsRef<str>]) -> Result<&'t Route<Handler>, NoRoute> {
     let method = if method == Method::HEAD { "GET" } else { method.as_str() };
     table.iter().find(|route| route.method == method && fits(route.path, path)).ok_or_else(|| {
         let methods: Vec<_> = table.iter().filter(|route| fits(route.path, path)).map(|route| route.method).collect();
-        if methods.is_empty() { Miss::Path } else { Miss::Method(methods) }
+        if methods.is_empty() { NoRoute::Path } else { NoRoute::Method(methods) }
     })
 }
 
@@ -111,13 +111,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_finds_its_route_or_learns_what_its_path_has() {
+    fn find_returns_the_route_or_the_allowed_methods() {
         let table =
             [route("GET", "", READS, 0), route("GET", "a/*", READS, 1), route("PUT", "a/*", CHANGES, 2), route("GET", "b/**", READS, 3)];
         let found = |method, path| find(&table, &method, &segments(path)).map(|route| route.handler);
         let paths = ["/", "/a/x", "/a/x/", "/b", "/b/x/y"];
         assert_eq!(paths.map(|path| found(Method::HEAD, path)), [0, 1, 1, 3, 3].map(Ok));
-        assert_eq!(found(Method::DELETE, "/a/x"), Err(Miss::Method(vec!["GET", "PUT"])));
-        assert_eq!(["/a", "/a/x/y", "/c"].map(|path| found(Method::GET, path)), [const { Err(Miss::Path) }; 3]);
+        assert_eq!(found(Method::DELETE, "/a/x"), Err(NoRoute::Method(vec!["GET", "PUT"])));
+        assert_eq!(["/a", "/a/x/y", "/c"].map(|path| found(Method::GET, path)), [const { Err(NoRoute::Path) }; 3]);
     }
 }

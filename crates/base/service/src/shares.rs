@@ -1,7 +1,7 @@
 //! Fair sharing of a service's limits among its clients.
 //!
-//! Invariant: no client can exhaust a limit. [`Shares`] reserves a part for the others, and
-//! [`Turns`] keeps one client's backlog from delaying another.
+//! Invariant: no client can exhaust a limit. [`FairQuota`] reserves a part for the others, and
+//! [`FairSemaphore`] keeps one client's backlog from delaying another.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -13,15 +13,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A client's identity for limits: its user, or its address if it is unauthenticated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Holder {
+pub enum ClientKey {
     User(Arc<str>),
     Address(IpAddr),
 }
 
-impl Holder {
+impl ClientKey {
     /// Identifies a client by address. An IPv6 network counts as one, as a host may own all of it.
-    pub fn at(address: IpAddr) -> Holder {
-        Holder::Address(match address.to_canonical() {
+    pub fn at(address: IpAddr) -> ClientKey {
+        ClientKey::Address(match address.to_canonical() {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
             address => address,
         })
@@ -30,36 +30,36 @@ impl Holder {
 
 /// A non-blocking quota with a total limit and a per-client limit.
 #[derive(Debug)]
-pub struct Shares {
+pub struct FairQuota {
     total: usize,
     for_one: usize,
     /// The sum, and each holder's part of it.
-    held: Mutex<(usize, HashMap<Holder, usize>)>,
+    held: Mutex<(usize, HashMap<ClientKey, usize>)>,
 }
 
 /// A reserved part of a quota, released on drop.
 #[derive(Debug)]
 pub struct Share {
-    shares: Arc<Shares>,
-    holder: Holder,
+    shares: Arc<FairQuota>,
+    holder: ClientKey,
     amount: usize,
 }
 
-impl Shares {
+impl FairQuota {
     /// One client may have three quarters of `total`, rounded up.
-    pub fn new(total: usize) -> Arc<Shares> {
-        Arc::new(Shares { total, for_one: total - total / 4, held: Mutex::default() })
+    pub fn new(total: usize) -> Arc<FairQuota> {
+        Arc::new(FairQuota { total, for_one: total - total / 4, held: Mutex::default() })
     }
 
     pub fn for_one(&self) -> usize {
         self.for_one
     }
 
-    pub fn take(self: &Arc<Self>, holder: &Holder, amount: usize) -> Option<Share> {
+    pub fn take(self: &Arc<Self>, holder: &ClientKey, amount: usize) -> Option<Share> {
         self.add(holder, amount).then(|| Share { shares: Arc::clone(self), holder: holder.clone(), amount })
     }
 
-    fn add(&self, holder: &Holder, amount: usize) -> bool {
+    fn add(&self, holder: &ClientKey, amount: usize) -> bool {
         let (sum, parts) = &mut *self.held.lock();
         let own = parts.get(holder).map_or(amount, |own| own + amount);
         let fits = own <= self.for_one && *sum + amount <= self.total;
@@ -92,7 +92,7 @@ impl Drop for Share {
 
 /// A semaphore with a total limit and a per-client limit.
 #[derive(Debug)]
-pub struct Turns<Key = Holder> {
+pub struct FairSemaphore<Key = ClientKey> {
     all: Arc<Semaphore>,
     for_one: usize,
     /// Per-client semaphores, so that at most `for_one` requests queue ahead of another client's.
@@ -101,16 +101,16 @@ pub struct Turns<Key = Holder> {
 
 /// A permit, released on drop.
 #[derive(Debug)]
-pub struct Turn {
+pub struct FairPermit {
     _permits: [Option<OwnedSemaphorePermit>; 2],
 }
 
-impl<Key: Eq + Hash> Turns<Key> {
-    pub fn new(total: usize, for_one: usize) -> Turns<Key> {
-        Turns { all: Arc::new(Semaphore::new(total)), for_one, own: Mutex::default() }
+impl<Key: Eq + Hash> FairSemaphore<Key> {
+    pub fn new(total: usize, for_one: usize) -> FairSemaphore<Key> {
+        FairSemaphore { all: Arc::new(Semaphore::new(total)), for_one, own: Mutex::default() }
     }
 
-    pub async fn take(&self, holder: Key) -> Turn {
+    pub async fn take(&self, holder: Key) -> FairPermit {
         let queue = {
             let mut own = self.own.lock();
             own.get(&holder).and_then(Weak::upgrade).unwrap_or_else(|| {
@@ -121,7 +121,7 @@ impl<Key: Eq + Hash> Turns<Key> {
             })
         };
         // Nobody closes the semaphores.
-        Turn { _permits: [queue.acquire_owned().await.ok(), Arc::clone(&self.all).acquire_owned().await.ok()] }
+        FairPermit { _permits: [queue.acquire_owned().await.ok(), Arc::clone(&self.all).acquire_owned().await.ok()] }
     }
 }
 
@@ -132,13 +132,13 @@ mod tests {
 
     use super::*;
 
-    fn user(name: &str) -> Holder {
-        Holder::User(name.into())
+    fn user(name: &str) -> ClientKey {
+        ClientKey::User(name.into())
     }
 
     #[test]
     fn a_client_that_takes_all_it_can_leaves_a_quarter() {
-        let shares = Shares::new(8);
+        let shares = FairQuota::new(8);
         let mut greedy = shares.take(&user("greedy"), 5).unwrap();
         assert!(greedy.grow(1) && !greedy.grow(1) && shares.take(&user("greedy"), 1).is_none());
         let other = shares.take(&user("other"), 2).unwrap();
@@ -148,8 +148,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_client_gets_its_turn_before_the_queue_of_a_greedy_one() {
-        let (turns, context) = (Turns::new(1, 1), &mut Context::from_waker(Waker::noop()));
+    async fn backlog_of_one_client_does_not_starve_another() {
+        let (turns, context) = (FairSemaphore::new(1, 1), &mut Context::from_waker(Waker::noop()));
         let first = turns.take(user("greedy")).await;
         let (mut second, mut other) = (pin!(turns.take(user("greedy"))), pin!(turns.take(user("other"))));
         assert!(second.as_mut().poll(context).is_pending() && other.as_mut().poll(context).is_pending());
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn the_addresses_of_one_network_of_ipv6_are_one_client() {
-        let at = |address: &str| Holder::at(address.parse().unwrap());
+        let at = |address: &str| ClientKey::at(address.parse().unwrap());
         assert_eq!([at("2001:db8::1"), at("::ffff:10.0.0.1")], [at("2001:db8::2:3"), at("10.0.0.1")]);
         assert_ne!(at("2001:db8::1"), at("2001:db8:0:1::1"));
     }

@@ -2,7 +2,7 @@
 
 use std::io::BufRead;
 
-use ottla_wire::internal::process::may_listen_for_hang_up;
+use ottla_wire::internal::process::may_handle_sighup;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
@@ -30,7 +30,7 @@ impl StopSignals {
         Ok(StopSignals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
-            hang_up: may_listen_for_hang_up().then(|| signal(SignalKind::hangup())).transpose()?,
+            hang_up: may_handle_sighup().then(|| signal(SignalKind::hangup())).transpose()?,
             stdin_end,
         })
     }

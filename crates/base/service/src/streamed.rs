@@ -13,20 +13,20 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::mpsc;
 
 /// The number of chunks buffered for a slow client before backpressure applies.
-const WAITING_PIECES: usize = 4;
+const MAX_BUFFERED_CHUNKS: usize = 4;
 
 /// Wraps a non-`Clone` value, so that it can be stored in HTTP extensions.
-struct Parcel<T>(Arc<Mutex<Option<T>>>);
+struct TakeOnce<T>(Arc<Mutex<Option<T>>>);
 
-impl<T> Clone for Parcel<T> {
+impl<T> Clone for TakeOnce<T> {
     fn clone(&self) -> Self {
-        Parcel(Arc::clone(&self.0))
+        TakeOnce(Arc::clone(&self.0))
     }
 }
 
-impl<T> Parcel<T> {
+impl<T> TakeOnce<T> {
     fn new(content: T) -> Self {
-        Parcel(Arc::new(Mutex::new(Some(content))))
+        TakeOnce(Arc::new(Mutex::new(Some(content))))
     }
 
     fn open(self) -> Option<T> {
@@ -38,8 +38,8 @@ impl<T> Parcel<T> {
 ///
 /// The sender's `closed` returns when the client has gone away.
 pub fn continue_body(response: &mut Response<Bytes>) -> mpsc::Sender<Bytes> {
-    let (sender, receiver) = mpsc::channel::<Bytes>(WAITING_PIECES);
-    response.extensions_mut().insert(Parcel::new(receiver));
+    let (sender, receiver) = mpsc::channel::<Bytes>(MAX_BUFFERED_CHUNKS);
+    response.extensions_mut().insert(TakeOnce::new(receiver));
     sender
 }
 
@@ -48,15 +48,15 @@ pub(crate) struct Outgoing {
     first: Bytes,
     rest: Option<mpsc::Receiver<Bytes>>,
     /// What the response holds until its end.
-    _held: Option<Held>,
+    _held: Option<BusyGuard>,
 }
 
 /// A guard in the request and response extensions that marks the connection as busy.
-pub(crate) type Held = Arc<dyn Send + Sync>;
+pub(crate) type BusyGuard = Arc<dyn Send + Sync>;
 
 impl Outgoing {
     pub(crate) fn of(mut response: Response<Bytes>) -> Response<Outgoing> {
-        let rest = response.extensions_mut().remove::<Parcel<mpsc::Receiver<Bytes>>>().and_then(Parcel::open);
+        let rest = response.extensions_mut().remove::<TakeOnce<mpsc::Receiver<Bytes>>>().and_then(TakeOnce::open);
         let held = response.extensions_mut().remove();
         response.map(|first| Outgoing { first, rest, _held: held })
     }
@@ -95,13 +95,13 @@ pub struct Incomplete;
 impl Upload {
     pub(crate) fn attach(request: Request<Incoming>) -> Request<Bytes> {
         let (mut head, body) = request.into_parts();
-        head.extensions.insert(Parcel::new(Upload(body)));
+        head.extensions.insert(TakeOnce::new(Upload(body)));
         Request::from_parts(head, Bytes::new())
     }
 
     /// Takes the body of a request whose route has `is_upload` set.
     pub fn of(request: &mut Request<Bytes>) -> Option<Upload> {
-        request.extensions_mut().remove::<Parcel<Upload>>()?.open()
+        request.extensions_mut().remove::<TakeOnce<Upload>>()?.open()
     }
 
     /// Returns the next piece, or `None` at the end.

@@ -15,7 +15,7 @@ use ottla_wire::internal::Backoff;
 use ottla_wire::internal::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::shares::{Holder, Turns};
+use crate::shares::{ClientKey, FairSemaphore};
 
 /// The first pause is that of a broker's `connection.failed.authentication.delay.ms`.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
@@ -24,8 +24,8 @@ const MAX_REMEMBERED: usize = 10_000;
 /// The maximum number of wrong passwords remembered per user and address.
 const MAX_REFUSED: usize = 8;
 /// A check may log in to a broker, so a flood of invented user names must be limited.
-const CHECKS_AT_ONCE: usize = 8;
-const CHECKS_OF_AN_ADDRESS: usize = 2;
+const MAX_CONCURRENT_CHECKS: usize = 8;
+const MAX_CHECKS_PER_ADDRESS: usize = 2;
 
 #[derive(Debug)]
 struct Record {
@@ -42,13 +42,13 @@ struct Record {
 pub struct Throttle {
     hasher: RandomState,
     /// By the address and a hash of the user's name, whose length the client chooses.
-    records: Mutex<HashMap<(Holder, u64), Record>>,
-    checks: Turns,
+    records: Mutex<HashMap<(ClientKey, u64), Record>>,
+    checks: FairSemaphore,
 }
 
 impl Default for Throttle {
     fn default() -> Throttle {
-        Throttle { hasher: RandomState::new(), records: Mutex::default(), checks: Turns::new(CHECKS_AT_ONCE, CHECKS_OF_AN_ADDRESS) }
+        Throttle { hasher: RandomState::new(), records: Mutex::default(), checks: FairSemaphore::new(MAX_CONCURRENT_CHECKS, MAX_CHECKS_PER_ADDRESS) }
     }
 }
 
@@ -60,7 +60,7 @@ impl Throttle {
         (user, password): (&[u8], &[u8]),
         check: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        let (key, password) = ((Holder::at(address), self.hasher.hash_one(user)), self.hasher.hash_one(password));
+        let (key, password) = ((ClientKey::at(address), self.hasher.hash_one(user)), self.hasher.hash_one(password));
         let (was_accepted, failures) = self.with_record(&key, |record| (record.accepted == Some(password), Arc::clone(&record.failures)));
         let was_refused = || self.with_record(&key, |record| record.refused.contains(&password));
         let mut turn = None;
@@ -95,7 +95,7 @@ impl Throttle {
         checked
     }
 
-    fn with_record<T>(&self, key: &(Holder, u64), work: impl FnOnce(&mut Record) -> T) -> T {
+    fn with_record<T>(&self, key: &(ClientKey, u64), work: impl FnOnce(&mut Record) -> T) -> T {
         let (mut records, now) = (self.records.lock(), Instant::now());
         if records.len() >= MAX_REMEMBERED {
             // Keep the newer half, so that an attacker cannot evict their own active entry.
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn guesses_wait_for_each_other_and_for_nobody_else() {
+    async fn password_guesses_delay_only_each_other() {
         let (throttle, began) = (Throttle::default(), Instant::now());
         let at = |address, password| checked_at(&throttle, began, address, password);
         at("10.0.0.1", "right").await;

@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink, 
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::streamed::Held;
+use crate::streamed::BusyGuard;
 
 const TEXT: u8 = 1;
 const CLOSE: u8 = 8;
@@ -47,7 +47,7 @@ pub fn accept(request: &mut Request<Bytes>) -> Option<(Response<Bytes>, mpsc::Se
         (SEC_WEBSOCKET_ACCEPT, HeaderValue::try_from(STANDARD.encode(proof)).ok()?),
     ]);
     let (sender, messages) = mpsc::channel(4);
-    let (upgrade, held) = (request.extensions_mut().remove::<OnUpgrade>()?, request.extensions().get::<Held>().cloned());
+    let (upgrade, held) = (request.extensions_mut().remove::<OnUpgrade>()?, request.extensions().get::<BusyGuard>().cloned());
     tokio::spawn(async move {
         // The socket counts as a connection with a request in progress.
         let _held = held;

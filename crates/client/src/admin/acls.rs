@@ -9,7 +9,7 @@ use ottla_wire::protocol::messages::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
 };
 
-use super::{Admin, NOT_ANSWERED, Results};
+use super::{Admin, MISSING_FROM_RESPONSE, Results};
 use crate::error::{ApiError, ClientError};
 
 /// The resources to which an [`AccessControlEntry`] applies.
@@ -172,7 +172,7 @@ fn first_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
 
 /// Pairs items with their results by position, because these responses do not name the items.
 fn in_order<K: Ord + Clone, T>(items: &[K], results: Vec<Result<T, ClientError>>) -> Results<K, T> {
-    let missing = || Err(ApiError::new(ErrorCode::UnknownServerError, Some(NOT_ANSWERED.to_owned())).into());
+    let missing = || Err(ApiError::new(ErrorCode::UnknownServerError, Some(MISSING_FROM_RESPONSE.to_owned())).into());
     let mut results = results.into_iter();
     items.iter().map(|item| (item.clone(), results.next().unwrap_or_else(missing))).collect_map()
 }

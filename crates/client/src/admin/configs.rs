@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::{
     AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request, incremental_alter_configs_request,
 };
 
-use super::{Admin, Results, Target, spread};
+use super::{Admin, Results, Target, per_item};
 use crate::boxed::Boxed;
 use crate::error::ApiError;
 
@@ -280,7 +280,7 @@ impl Admin {
                     });
                     results.collect_map()
                 });
-                results.extend(spread(resources, outcome));
+                results.extend(per_item(resources, outcome));
             }
             results
         })
@@ -336,7 +336,7 @@ impl Admin {
                     });
                     results.collect_map()
                 });
-                results.extend(spread(resources, outcome));
+                results.extend(per_item(resources, outcome));
             }
             results
         })
@@ -382,7 +382,7 @@ impl Admin {
                 });
                 results.collect()
             });
-            results.extend(spread(resources, outcome));
+            results.extend(per_item(resources, outcome));
         }
         results
     }

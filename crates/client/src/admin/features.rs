@@ -8,7 +8,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_wire::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{Admin, Results, spread};
+use super::{Admin, Results, per_item};
 use crate::conn::api_versions_request;
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
@@ -101,6 +101,6 @@ impl Admin {
             results.extend(response.results.into_iter().map(|it| (it.feature, ApiError::check(it.error_code, it.error_message))));
             Ok(results)
         });
-        spread(updates.keys().cloned(), outcome)
+        per_item(updates.keys().cloned(), outcome)
     }
 }

@@ -21,7 +21,7 @@ use ottla_wire::protocol::messages::{
 };
 use tokio::task::JoinSet;
 
-use super::{Admin, Results, all_failed, authorized_operations, group_offsets, spread};
+use super::{Admin, Results, all_failed, authorized_operations, group_offsets, per_item};
 use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
 use crate::committed::{OffsetAndMetadata, offset_commit_topics};
@@ -235,9 +235,9 @@ pub struct MemberToRemove {
 
 /// The groups that turned out not to use KIP-848, each with the broker's error message.
 #[derive(Default)]
-struct Refused(Mutex<BTreeMap<String, Option<String>>>);
+struct NonConsumerGroups(Mutex<BTreeMap<String, Option<String>>>);
 
-impl Refused {
+impl NonConsumerGroups {
     fn insert(&self, group: String, message: Option<String>) {
         self.0.lock().insert(group, message);
     }
@@ -314,7 +314,7 @@ impl Admin {
     fn describe_consumer_groups_boxed<'a>(&'a self, groups: &'a [String]) -> Boxed<'a, Results<String, ConsumerGroupDescription>> {
         Box::pin(async move {
             let call = &self.call();
-            let classic = &Refused::default();
+            let classic = &NonConsumerGroups::default();
             call.rounds("describeConsumerGroups", groups.iter().cloned(), |pending: Vec<String>| async move {
                 let (coordinators, mut results) = call.by_coordinator(&pending).await;
                 let mut modern: BTreeMap<i32, Vec<String>> = BTreeMap::new();
@@ -488,7 +488,7 @@ impl Admin {
         let read = |_, response: DeleteGroupsResponse| {
             response.results.into_iter().map(|it| (it.group_id, ApiError::check(it.error_code, it.error_message))).collect_map()
         };
-        call.ask_coordinators("deleteConsumerGroups", groups.iter().cloned(), request, read).await
+        call.to_coordinators("deleteConsumerGroups", groups.iter().cloned(), request, read).await
     }
 
     /// Returns a group's committed offsets for `partitions`, or all of them if that is `None`. A
@@ -589,7 +589,7 @@ impl Admin {
             });
             results.collect_map()
         });
-        spread(offsets.keys().cloned(), outcome)
+        per_item(offsets.keys().cloned(), outcome)
     }
 
     /// Deletes a group's committed offsets. A partition fails if a member subscribes to its topic.
@@ -615,7 +615,7 @@ impl Admin {
                 (TopicPartition::new(topic.name.clone(), partition.partition_index), ApiError::check(partition.error_code, None))
             })
         });
-        Ok(spread(partitions.iter().cloned(), Ok(results.collect_map())))
+        Ok(per_item(partitions.iter().cloned(), Ok(results.collect_map())))
     }
 
     /// Removes members from a group. Returns a result for each member, in the same order.

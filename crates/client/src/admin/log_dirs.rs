@@ -9,7 +9,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::AlterReplicaLogDirsRequest;
 use ottla_wire::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 
-use super::{Admin, Results, Target, spread};
+use super::{Admin, Results, Target, per_item};
 use crate::error::{ApiError, ClientError};
 
 /// The replica of a partition on one broker.
@@ -65,7 +65,7 @@ impl Admin {
                 });
                 answered.collect_map()
             });
-            results.extend(spread(replicas, outcome));
+            results.extend(per_item(replicas, outcome));
         }
         results
     }

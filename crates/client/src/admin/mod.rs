@@ -190,7 +190,7 @@ impl Admin {
 
     /// Backs off and recovers after a failed attempt. Fails if no retry is allowed.
     async fn before_retry(&self, attempts: &mut Attempts<'_>, error: ClientError) -> Result<(), ClientError> {
-        if !self.is_worth_a_retry(&error, attempts.failures()) {
+        if !self.should_retry(&error, attempts.failures()) {
             return Err(error);
         }
         attempts.pause(error.clone()).await?;
@@ -219,7 +219,7 @@ impl Admin {
             for item in pending {
                 match outcomes.remove(&item) {
                     None => again.push(item),
-                    Some(Err(error)) if self.is_worth_a_retry(&error, attempts.failures()) => {
+                    Some(Err(error)) if self.should_retry(&error, attempts.failures()) => {
                         self.cluster.recover(&error, item.topic(), item.coordinator()).await;
                         last = error;
                         again.push(item);
@@ -239,7 +239,7 @@ impl Admin {
         done
     }
 
-    fn is_worth_a_retry(&self, error: &ClientError, failures: u32) -> bool {
+    fn should_retry(&self, error: &ClientError, failures: u32) -> bool {
         match error {
             ClientError::Api(ApiError { code: ErrorCode::UnknownTopicOrPartition | ErrorCode::BrokerNotAvailable, .. }) => {
                 failures < UNKNOWN_ITEM_ATTEMPTS
@@ -354,7 +354,7 @@ impl Admin {
 
     /// Sends each coordinator the request for its items. `read` returns the results in one broker's
     /// response.
-    async fn ask_coordinators<K: Item, R: Request, T>(
+    async fn to_coordinators<K: Item, R: Request, T>(
         &self,
         call: &'static str,
         items: impl IntoIterator<Item = K>,
@@ -420,21 +420,21 @@ fn all_failed<K: Ord, T>(items: impl IntoIterator<Item = K>, error: &ClientError
 
 /// Returns a result for every item: the error of the whole call, or else the item's own result. An
 /// item that the response leaves out fails.
-fn spread<K: Ord, T>(items: impl IntoIterator<Item = K>, outcome: Result<Results<K, T>, ClientError>) -> Results<K, T> {
+fn per_item<K: Ord, T>(items: impl IntoIterator<Item = K>, outcome: Result<Results<K, T>, ClientError>) -> Results<K, T> {
     match outcome {
         Err(error) => all_failed(items, &error),
         Ok(mut results) => {
             for item in items {
                 results
                     .entry(item)
-                    .or_insert_with(|| Err(ApiError::new(ErrorCode::UnknownServerError, Some(NOT_ANSWERED.to_owned())).into()));
+                    .or_insert_with(|| Err(ApiError::new(ErrorCode::UnknownServerError, Some(MISSING_FROM_RESPONSE.to_owned())).into()));
             }
             results
         }
     }
 }
 
-const NOT_ANSWERED: &str = "The broker's answer does not mention this item.";
+const MISSING_FROM_RESPONSE: &str = "The broker's answer does not mention this item.";
 
 /// Returns the milliseconds for a `timeout_ms` field, which has 32 bits.
 fn wire_millis(duration: std::time::Duration) -> i32 {

@@ -43,7 +43,7 @@ impl Admin {
         let call = &self.call();
         let attempt = || async { call.cluster.send_to(broker, &request(partitions)).await };
         match call.retried("describeProducers", attempt).await {
-            Ok(response) => super::spread(partitions.iter().cloned(), Ok(producers(response))),
+            Ok(response) => super::per_item(partitions.iter().cloned(), Ok(producers(response))),
             Err(error) => all_failed(partitions.iter().cloned(), &error),
         }
     }

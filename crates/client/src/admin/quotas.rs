@@ -9,7 +9,7 @@ use ottla_wire::protocol::messages::alter_client_quotas_request::{EntityData, En
 use ottla_wire::protocol::messages::describe_client_quotas_request::ComponentData;
 use ottla_wire::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest};
 
-use super::{Admin, Results, spread};
+use super::{Admin, Results, per_item};
 use crate::error::{ApiError, ClientError};
 
 /// The clients to which a quota applies: a name for each entity type (`user`, `client-id`, `ip`).
@@ -100,6 +100,6 @@ impl Admin {
             });
             results.collect_map()
         });
-        spread(alterations.iter().map(|alteration| alteration.entity.clone()), outcome)
+        per_item(alterations.iter().map(|alteration| alteration.entity.clone()), outcome)
     }
 }

@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::{
     ListPartitionReassignmentsResponse,
 };
 
-use super::{Admin, Results, spread};
+use super::{Admin, Results, per_item};
 use crate::error::{ApiError, ClientError};
 
 /// A reassignment in progress.
@@ -93,6 +93,6 @@ impl Admin {
             });
             Ok(results.collect_map())
         });
-        spread(targets.keys().cloned(), outcome)
+        per_item(targets.keys().cloned(), outcome)
     }
 }

@@ -13,7 +13,7 @@ use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 use ottla_wire::protocol::records::Records;
 
-use super::{Admin, Results, all_failed, spread, wire_millis};
+use super::{Admin, Results, all_failed, per_item, wire_millis};
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
 
@@ -44,7 +44,7 @@ impl Admin {
     /// Sends one fetch for the replicas of one broker.
     pub async fn fetch_replicas(&self, broker: i32, fetch: &ReplicaFetch) -> Results<TopicPartition, ReplicaRecords> {
         match self.call().try_fetch_replicas(broker, fetch).await {
-            Ok(results) => spread(fetch.offsets.keys().cloned(), Ok(results)),
+            Ok(results) => per_item(fetch.offsets.keys().cloned(), Ok(results)),
             Err(error) => all_failed(fetch.offsets.keys().cloned(), &error),
         }
     }

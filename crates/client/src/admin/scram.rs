@@ -14,7 +14,7 @@ use ottla_wire::protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
 };
 
-use super::{Admin, Results, spread};
+use super::{Admin, Results, per_item};
 use crate::error::{ApiError, ClientError};
 
 /// The public part of a credential. Brokers never return its keys.
@@ -96,6 +96,6 @@ impl Admin {
         let outcome = call.on_controller("alterUserScramCredentials", |_, _| Ok(request.clone()), code).await.map(|response| {
             response.results.into_iter().map(|it| (it.user, ApiError::check(it.error_code, it.error_message))).collect_map()
         });
-        spread(alterations.keys().cloned(), outcome)
+        per_item(alterations.keys().cloned(), outcome)
     }
 }

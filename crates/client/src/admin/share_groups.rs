@@ -20,7 +20,7 @@ use ottla_wire::protocol::messages::{
 };
 
 use super::groups::GroupState;
-use super::{Admin, Results, authorized_operations, spread};
+use super::{Admin, Results, authorized_operations, per_item};
 use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
@@ -98,7 +98,7 @@ impl Admin {
             });
             described.collect_map()
         };
-        call.ask_coordinators("describeShareGroups", groups.iter().cloned(), request, read).await
+        call.to_coordinators("describeShareGroups", groups.iter().cloned(), request, read).await
     }
 
     /// Returns each group's progress in the given partitions, or in all its partitions if the list
@@ -143,7 +143,7 @@ impl Admin {
             });
             described.collect_map()
         };
-        call.ask_coordinators("listShareGroupOffsets", groups.keys().cloned(), request, read).await
+        call.to_coordinators("listShareGroupOffsets", groups.keys().cloned(), request, read).await
     }
 
     /// Sets the start offsets of a share group, which must have no members.
@@ -173,7 +173,7 @@ impl Admin {
             });
             Ok(results.collect_map())
         });
-        spread(offsets.keys().cloned(), outcome)
+        per_item(offsets.keys().cloned(), outcome)
     }
 
     /// Deletes a share group's offsets for these topics. The group must have no members.
@@ -190,7 +190,7 @@ impl Admin {
             let results = response.responses.into_iter().map(|it| (it.topic_name, ApiError::check(it.error_code, it.error_message)));
             Ok(results.collect_map())
         });
-        spread(topics.iter().cloned(), outcome)
+        per_item(topics.iter().cloned(), outcome)
     }
 }
 

@@ -206,6 +206,6 @@ pub fn streams_group_details<'a>(
             });
             described.collect_map()
         };
-        call.ask_coordinators("describeStreamsGroups", groups.iter().cloned(), request, read).await
+        call.to_coordinators("describeStreamsGroups", groups.iter().cloned(), request, read).await
     })
 }

@@ -18,7 +18,7 @@ use ottla_wire::protocol::messages::{
 };
 
 use super::configs::ConfigEntry;
-use super::{Admin, Results, authorized_operations, spread};
+use super::{Admin, Results, authorized_operations, per_item};
 use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
 use crate::error::{ApiError, ClientError};
@@ -88,7 +88,7 @@ pub struct TopicPartitionInfo {
 }
 
 /// The maximum number of partitions in one response.
-const PARTITIONS_A_PAGE: i32 = 2000;
+const PARTITIONS_PER_PAGE: i32 = 2000;
 
 impl Admin {
     /// Returns all topics, including internal ones, sorted by name.
@@ -107,7 +107,7 @@ impl Admin {
     /// Describes topics by name. From Kafka 3.8 on this reads them in pages, so that no response is
     /// very large.
     pub async fn describe_topics(&self, names: &[String]) -> Results<String, TopicDescription> {
-        self.describe_topics_by_pages_of(PARTITIONS_A_PAGE, names).await
+        self.describe_topics_by_pages_of(PARTITIONS_PER_PAGE, names).await
     }
 
     /// As [`Admin::describe_topics`], with at most this many partitions in each response.
@@ -134,7 +134,7 @@ impl Admin {
                     }
                 })
                 .await;
-            spread(names.iter().cloned(), outcome)
+            per_item(names.iter().cloned(), outcome)
         })
     }
 
@@ -148,7 +148,7 @@ impl Admin {
                 Ok(found.into_iter().map(|(_, id, outcome)| (id, outcome)).collect_map())
             })
             .await;
-        spread(ids.iter().copied(), outcome)
+        per_item(ids.iter().copied(), outcome)
     }
 
     async fn describe_by_pages(&self, partitions_a_page: i32, names: &[String]) -> Result<Results<String, TopicDescription>, ClientError> {
@@ -265,7 +265,7 @@ impl Admin {
                 });
                 results.collect_map()
             });
-            spread(topics.iter().map(|topic| topic.name.clone()), results)
+            per_item(topics.iter().map(|topic| topic.name.clone()), results)
         })
     }
 
@@ -289,7 +289,7 @@ impl Admin {
                 .filter_map(|topic| Some((topic.name?, ApiError::check(topic.error_code, topic.error_message))));
             results.collect_map()
         });
-        spread(names.iter().cloned(), results)
+        per_item(names.iter().cloned(), results)
     }
 
     /// Adds partitions to topics. With `validate_only` the controller only checks whether it could.
@@ -322,7 +322,7 @@ impl Admin {
                     response.results.into_iter().map(|topic| (topic.name, ApiError::check(topic.error_code, topic.error_message)));
                 results.collect_map()
             });
-            spread(topics.keys().cloned(), results)
+            per_item(topics.keys().cloned(), results)
         })
     }
 }

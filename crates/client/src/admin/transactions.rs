@@ -140,7 +140,7 @@ impl Admin {
             });
             described.collect_map()
         };
-        by_name(call.ask_coordinators("describeTransactions", ids(transactional_ids), request, read).await)
+        by_name(call.to_coordinators("describeTransactions", ids(transactional_ids), request, read).await)
     }
 
     /// Aborts a transaction that hangs. This writes an abort marker into one partition without

@@ -19,7 +19,7 @@ use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
 use crate::error::{ApiError, ClientError};
 use crate::lost_brokers::{self, LostBrokers};
 use crate::metadata::Broker;
-use crate::pool::{self, Pool, Standing, Use, first_of};
+use crate::pool::{self, Pool, BrokerRank, Use, first_success};
 use crate::reachability::{Brokers, Reachability};
 
 /// A connection attempt that the call's deadline ends sooner than this does not prove the address
@@ -32,7 +32,7 @@ impl Cluster {
     /// after the other known ones.
     pub async fn any_connection(&self) -> Result<Connection, ClientError> {
         let metadata = self.metadata();
-        let mut brokers: Vec<(Standing, &Broker)> = metadata.brokers.values().map(|it| (self.inner.pool.standing(it.id), it)).collect();
+        let mut brokers: Vec<(BrokerRank, &Broker)> = metadata.brokers.values().map(|it| (self.inner.pool.standing(it.id), it)).collect();
         // Break ties randomly, so that clients spread over the brokers and none sticks to one that
         // cannot reach the controller.
         if brokers.len() > 1 {
@@ -43,7 +43,7 @@ impl Cluster {
             brokers.shared_sort_by_key(|(standing, _)| *standing);
         }
         if let Some(connection) = brokers.first().and_then(|(_, best)| self.inner.pool.open(best.id, Use::General, &best.host, best.port)) {
-            return Ok(self.lent(connection));
+            return Ok(self.bind_deadline(connection));
         }
         let brokers: Vec<Broker> = brokers.into_iter().map(|(_, broker)| broker.clone()).collect();
         self.connect_to_any(brokers).await
@@ -58,7 +58,7 @@ impl Cluster {
                 let cluster = self.clone();
                 async move { cluster.connection_to(&cluster.inner.pool, &broker, Use::General).await }
             });
-            let mut failures: Vec<ConnectFailure> = match first_of(attempts).await {
+            let mut failures: Vec<ConnectFailure> = match first_success(attempts).await {
                 Ok(connection) => return Ok(connection),
                 Err(errors) => errors.into_iter().flat_map(|error: ConnectFailures| error.failures).collect(),
             };
@@ -73,7 +73,7 @@ impl Cluster {
             match self.connect_to_bootstrap_server(&options, &failures).await {
                 Ok(connection) => {
                     self.learn_features(&connection);
-                    Ok(self.lent(connection))
+                    Ok(self.bind_deadline(connection))
                 }
                 Err(ClientError::Connect(mut error)) => {
                     if error.failures.iter().any(is_conclusive) {
@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     /// Binds a connection to this handle's deadline and change guard.
-    fn lent(&self, connection: Connection) -> Connection {
+    fn bind_deadline(&self, connection: Connection) -> Connection {
         connection.until(self.deadline).guarded(self.inner.guard.clone())
     }
 
@@ -108,7 +108,7 @@ impl Cluster {
         };
         let connection = outcome.inspect_err(|failures| self.note_failure(&(broker.host.clone(), port), failures))?;
         self.learn_features(&connection);
-        Ok(self.lent(connection))
+        Ok(self.bind_deadline(connection))
     }
 
     pub(crate) fn reachability(&self) -> Arc<Reachability> {
@@ -210,15 +210,15 @@ impl Cluster {
     /// call of this function on, the client tries to reach lost brokers again, even if no call
     /// needs them.
     pub fn lost_brokers(&self) -> watch::Receiver<LostBrokers> {
-        if !self.inner.keeps_contact.swap(true, Ordering::Relaxed) {
-            tokio::spawn(keep_contact(Arc::downgrade(&self.inner)));
+        if !self.inner.is_reconnecting.swap(true, Ordering::Relaxed) {
+            tokio::spawn(reconnect_loop(Arc::downgrade(&self.inner)));
         }
         self.inner.pool.losses().subscribe()
     }
 
     /// Reconnects to the cluster and to each of its unreachable brokers. Returns whether all
     /// attempts succeeded.
-    async fn regain_contact(&self) -> bool {
+    async fn reconnect_all(&self) -> bool {
         if self.refresh(Topics::None, AutoCreate::Never).await.is_err() {
             return false;
         }
@@ -245,7 +245,7 @@ fn is_conclusive(failure: &ConnectFailure) -> bool {
 /// Reconnects after each connection that broke.
 ///
 /// Source: `NetworkClient.handleServerDisconnect`, which requests metadata.
-async fn keep_contact(inner: Weak<Inner>) {
+async fn reconnect_loop(inner: Weak<Inner>) {
     let Some(losses) = inner.upgrade().map(|inner| inner.pool.losses()) else { return };
     loop {
         losses.broken.notified().await;
@@ -253,7 +253,7 @@ async fn keep_contact(inner: Weak<Inner>) {
         loop {
             let Some(inner) = inner.upgrade() else { return };
             let cluster = Cluster { inner, deadline: None, own: None };
-            if cluster.regain_contact().await {
+            if cluster.reconnect_all().await {
                 break;
             }
             let pause = cluster.backoff().pause(failures);

@@ -127,7 +127,7 @@ impl Cluster {
     /// Handles another node of this cluster at the address of `broker`. Fails unless it is a proxy.
     async fn accept_proxy(&self, check: &IdentityCheck, broker: &Broker, cluster_id: &str, limit: Duration) -> Result<(), ConnectError> {
         let mismatch = format!("the node at this address is not broker {} of cluster {cluster_id}", broker.id);
-        let is_proxied = if check.allows_proxies { self.is_announced(broker, cluster_id, limit).await } else { Some(false) };
+        let is_proxied = if check.allows_proxies { self.is_still_advertised(broker, cluster_id, limit).await } else { Some(false) };
         match is_proxied {
             Some(true) => {
                 tracing::warn!("{}:{}: {mismatch}; check advertised.listeners unless this is a proxy", broker.host, broker.port);
@@ -144,7 +144,7 @@ impl Cluster {
     /// Returns whether the bootstrap servers still name this address for the broker, or `None` if
     /// they do not answer for this cluster. It bypasses the cache, because a refresh of the cache may
     /// be what waits for the connection.
-    async fn is_announced(&self, broker: &Broker, cluster_id: &str, limit: Duration) -> Option<bool> {
+    async fn is_still_advertised(&self, broker: &Broker, cluster_id: &str, limit: Duration) -> Option<bool> {
         let (connection, _) = connect_any(&self.inner.bootstrap, self.inner.pool.options(), self.inner.pool.credentials()).await.ok()?;
         let response = describe(&connection, limit).await.ok()?;
         compare(cluster_id, &response).ok()?;

@@ -94,9 +94,9 @@ struct Inner {
     /// `None` if new connections are not checked.
     identity_check: Option<IdentityCheck>,
     /// Since when the client has been trying to fetch metadata without success.
-    metadata_wanted: Mutex<Option<Instant>>,
+    metadata_missing_since: Mutex<Option<Instant>>,
     /// Whether the task that reconnects to lost brokers is running.
-    keeps_contact: AtomicBool,
+    is_reconnecting: AtomicBool,
     max_age: Duration,
     call_timeout: Duration,
     /// The maximum number of retries for a call.
@@ -152,8 +152,8 @@ impl Cluster {
                     controllers: config.uses_controllers(),
                     rebootstrap_after: rebootstraps.then(|| config.millis("metadata.recovery.rebootstrap.trigger.ms")),
                     identity_check: IdentityCheck::new(config, rebootstraps),
-                    metadata_wanted: Mutex::default(),
-                    keeps_contact: AtomicBool::new(false),
+                    metadata_missing_since: Mutex::default(),
+                    is_reconnecting: AtomicBool::new(false),
                     max_age: config.millis("metadata.max.age.ms"),
                     call_timeout,
                     // The `retries` of a producer apply to its batches, not to these calls.
@@ -171,8 +171,8 @@ impl Cluster {
             match config.kind() {
                 _ if config.connects_later() => {}
                 // For an admin client, the initial connection counts towards the call timeout.
-                ClientKind::Admin => cluster.until(Instant::now() + call_timeout).make_contact().await?,
-                ClientKind::Producer | ClientKind::Consumer => cluster.make_contact().await?,
+                ClientKind::Admin => cluster.until(Instant::now() + call_timeout).first_connect().await?,
+                ClientKind::Producer | ClientKind::Consumer => cluster.first_connect().await?,
             }
             Ok(cluster)
         })
@@ -181,7 +181,7 @@ impl Cluster {
     /// Fetches the brokers. If nothing responds, or something that is not a broker, this fails at
     /// once, because the address is probably wrong; a client that was connected before retries
     /// after the same error. If the broker is still starting, this waits for it.
-    async fn make_contact(&self) -> Result<(), ClientError> {
+    async fn first_connect(&self) -> Result<(), ClientError> {
         let mut attempts = self.attempts("connect");
         loop {
             match self.refresh(Topics::None, AutoCreate::Never).await {
@@ -205,7 +205,7 @@ impl Cluster {
     }
 
     /// Awaits `work` until the call's deadline.
-    async fn in_time<F: Future>(&self, work: F) -> Result<F::Output, ClientError> {
+    async fn with_deadline<F: Future>(&self, work: F) -> Result<F::Output, ClientError> {
         let Some(deadline) = self.deadline else { return Ok(work.await) };
         let start = Instant::now();
         let late = |_| ClientError::TimedOut { call: "metadata", timeout: start.elapsed(), last: None };
@@ -265,7 +265,7 @@ impl Cluster {
     #[inline(never)]
     fn fetch_metadata<'a>(&'a self, topics: Topics<'a>, auto_create: AutoCreate) -> Boxed<'a, Result<MetadataResponse, ClientError>> {
         Box::pin(async move {
-            let _one_at_a_time = self.in_time(self.inner.refreshing.lock()).await?;
+            let _one_at_a_time = self.with_deadline(self.inner.refreshing.lock()).await?;
             self.rebootstrap_if_overdue();
             let connection = self.any_connection().await?;
             let (response, version) = if self.inner.controllers {
@@ -287,7 +287,7 @@ impl Cluster {
             self.inform_guard(&response)?;
             self.replace(|metadata| Some(metadata.updated(&response, version, matches!(topics, Topics::All))));
             *self.inner.brokers_fetched.lock() = Instant::now();
-            *self.inner.metadata_wanted.lock() = None;
+            *self.inner.metadata_missing_since.lock() = None;
             self.adopt(&response, connection).await;
             Ok(response)
         })
@@ -327,7 +327,7 @@ impl Cluster {
     /// Rebootstraps after `metadata.recovery.rebootstrap.trigger.ms` without metadata.
     fn rebootstrap_if_overdue(&self) {
         let Some(after) = self.inner.rebootstrap_after else { return };
-        let mut wanted = self.inner.metadata_wanted.lock();
+        let mut wanted = self.inner.metadata_missing_since.lock();
         let since = wanted.get_or_insert_with(Instant::now);
         if since.elapsed() > after {
             *since = Instant::now();
@@ -478,7 +478,7 @@ impl Cluster {
     /// As [`Cluster::update_leader`], for a response that may be about a deleted topic of the same
     /// name. `topic_id` is zero if the request gave only the name, and `leader` negative if the
     /// response names none.
-    pub(crate) fn take_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> bool {
+    pub(crate) fn apply_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> bool {
         leader >= 0 && self.has_replaced(|metadata| metadata.with_hint(partition, topic_id, leader, leader_epoch))
     }
 

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_addresses_and_brackets_parse() {
+    fn parses_host_names_ipv4_and_ipv6() {
         for (text, host) in
             [("h:1", "h"), ("[::1]:1", "::1"), ("::1:1", "::1"), ("PLAINTEXT://h-x_y.z:1", "h-x_y.z"), ("10.0.0.1:1", "10.0.0.1")]
         {
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_ones_name_the_key() {
+    fn malformed_address_error_names_the_key() {
         for text in ["h", "h:", ":1", "[::1:1", "h:x", "a b:1"] {
             let error = BootstrapServer::parse("bootstrap.servers", text).expect_err(text);
             assert_eq!(error.to_string(), format!("Invalid url in bootstrap.servers: {text}"));

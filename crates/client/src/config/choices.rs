@@ -7,7 +7,7 @@ use super::definitions::{DEFINITIONS, Definition, Effect, Type};
 
 /// Returns the properties that affect this kind of client, with the values of enumerated ones.
 pub fn properties(kind: ClientKind) -> Vec<(&'static str, &'static [&'static str])> {
-    let counts = |it: &&Definition| it.clients & kind.bit() != 0 && matches!(it.effect, Effect::Applied | Effect::OfSecurity);
+    let counts = |it: &&Definition| it.clients & kind.bit() != 0 && matches!(it.effect, Effect::Applied | Effect::Security);
     DEFINITIONS.iter().filter(counts).map(|definition| (definition.name, values(definition))).collect()
 }
 

@@ -172,7 +172,7 @@ pub struct Profile {
 const ALIASES: &[(&str, &str)] = &[("metadata.broker.list", "bootstrap.servers"), ("sasl.mechanisms", "sasl.mechanism")];
 
 /// TLS and SASL properties of librdkafka and ottla that have no direct Kafka equivalent.
-const KNOWN_ELSEWHERE: &[&str] = &[
+const EXTRA_SECURITY_KEYS: &[&str] = &[
     "sasl.kerberos.keytab",
     "sasl.kerberos.principal",
     "sasl.password",
@@ -350,7 +350,7 @@ impl ClientConfig {
             connects_later: false,
         };
         config.warnings.extend(unknown_keys(merged.keys().map(String::as_str)));
-        config.warnings.extend(config.without_effect()?);
+        config.warnings.extend(config.check_ignored()?);
         config.check_lists()?;
         config.check_rules()?;
         config.servers = config.bootstrap()?;
@@ -519,7 +519,7 @@ impl ClientConfig {
 fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
     let with_hint = |key: &str| match suggest::closest(
         key,
-        definitions::DEFINITIONS.iter().map(|definition| definition.name).chain(KNOWN_ELSEWHERE.iter().copied()),
+        definitions::DEFINITIONS.iter().map(|definition| definition.name).chain(EXTRA_SECURITY_KEYS.iter().copied()),
     ) {
         Some(near) => format!("{key} (did you mean {near}?)"),
         None => key.to_owned(),
@@ -528,7 +528,7 @@ fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
     let is_of_registry =
         |key: &str| ["schema.registry.", "basic.auth.", "bearer.auth.", "rule.executors."].iter().any(|prefix| key.starts_with(prefix));
     // Brokers and their tools often share a file of security settings.
-    const OF_BROKERS: [&str; 5] = [
+    const BROKER_KEYS: [&str; 5] = [
         "sasl.enabled.mechanisms",
         "sasl.mechanism.controller.protocol",
         "sasl.mechanism.inter.broker.protocol",
@@ -538,7 +538,7 @@ fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
     // `is_known` leaves these out, so that services do not take them from their users' requests.
     let keys = keys.filter(|key| ![CONNECT_TO, CONNECT_TO_OVERRIDES].contains(key));
     let unknown: Vec<String> =
-        keys.filter(|key| !is_known(key) && !is_of_registry(key) && !OF_BROKERS.contains(key)).map(with_hint).collect();
+        keys.filter(|key| !is_known(key) && !is_of_registry(key) && !BROKER_KEYS.contains(key)).map(with_hint).collect();
     (!unknown.is_empty()).then(|| format!("These configurations are not known and have no effect: {}", unknown.join(", ")))
 }
 
@@ -553,7 +553,7 @@ pub fn is_property_of(kind: ClientKind, key: &str) -> bool {
 /// Returns whether a key is a property of any client, an alias, or a provider or class setting.
 fn is_known(key: &str) -> bool {
     definitions::find(key, definitions::ALL).is_some()
-        || KNOWN_ELSEWHERE.contains(&key)
+        || EXTRA_SECURITY_KEYS.contains(&key)
         || BEYOND_KAFKA.iter().any(|(name, _)| *name == key)
         || key.starts_with("config.providers.")
         // Serializers and deserializers read these settings themselves.
@@ -597,7 +597,7 @@ mod tests {
     }
 
     #[test]
-    fn a_profile_gives_way_to_everything_else() {
+    fn profile_has_the_lowest_precedence() {
         let properties = [("bootstrap.servers", "profile:1"), ("client.id", "p")];
         let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         let profile = Profile { name: "p".to_owned(), properties, guard: None, is_fallback: false };
@@ -615,7 +615,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_change_a_cluster_are_refused_at_once() {
+    fn guard_rejects_writing_clients_at_build_time() {
         let guard = ChangeGuard::new(|_| Err("read-only".to_owned()));
         let profile = Profile { guard: Some(guard), ..Profile::default() };
         let build = |kind: ClientKind, group: &str| {
@@ -636,7 +636,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_values_are_refused_in_kafkas_words() {
+    fn invalid_values_get_kafkas_error_messages() {
         assert_eq!(message(&[("linger.ms", "x")]), "Invalid value x for configuration linger.ms: Not a number of type LONG");
         assert_eq!(message(&[("linger.ms", "-1")]), "Invalid value -1 for configuration linger.ms: Value must be at least 0");
         assert_eq!(message(&[("acks", "2")]), "Invalid value 2 for configuration acks: String must be one of: all, -1, 0, 1");
@@ -647,7 +647,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_keys_are_one_warning_and_other_clients_keys_none() {
+    fn warns_once_for_unknown_keys_but_not_for_other_clients_keys() {
         let others = [("group.id", "g"), ("sasl.username", "u"), ("schema.registry.url", "http://r"), ("basic.auth.user.info", "u:p")];
         let config = producer(&[&[("lingerms", "1"), ("zzz", "1")], &others[..]].concat()).expect("valid");
         let expected = "These configurations are not known and have no effect: lingerms (did you mean linger.ms?), zzz";
@@ -686,7 +686,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_effect_is_said_once_and_by_name() {
+    fn ignored_properties_are_listed_in_one_warning() {
         let string = "org.apache.kafka.common.serialization.StringSerializer";
         let harmless = [("metric.reporters", ""), ("value.serializer", string), ("enable.metrics.push", "false"), ("ssl.protocol", "TLS")];
         assert_eq!(producer(&harmless).expect("valid").warnings(), &[] as &[String]);
@@ -705,7 +705,7 @@ mod tests {
     }
 
     #[test]
-    fn idempotence_yields_to_acks_unless_it_was_asked_for() {
+    fn weaker_acks_disable_idempotence_unless_it_is_explicit() {
         assert!(!producer(&[("acks", "1")]).expect("valid").boolean("enable.idempotence"));
         assert!(message(&[("acks", "1"), ("enable.idempotence", "true")]).starts_with("Must set acks to all"));
         assert!(message(&[("max.in.flight.requests.per.connection", "6")]).contains("at most 5"));
@@ -726,7 +726,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_has_at_least_the_time_of_a_request() {
+    fn api_timeout_is_at_least_the_request_timeout() {
         let admin = |properties: &[(&str, &str)]| {
             let builder = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", "a:1");
             properties.iter().fold(builder, |builder, (key, value)| builder.property(*key, *value)).build()

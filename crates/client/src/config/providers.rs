@@ -37,7 +37,7 @@ mod tests {
     use super::super::{ClientConfig, ClientKind};
 
     #[test]
-    fn a_file_provider_answers() {
+    fn file_provider_resolves_references() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("secrets.properties");
         std::fs::write(&file, "id=alice\n").expect("written");

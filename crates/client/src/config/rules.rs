@@ -18,14 +18,14 @@ use crate::credentials::Credentials;
 const ROUND_ROBIN_PARTITIONER: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
 
 /// Properties that may not be set with `group.protocol=consumer`, in Kafka's order.
-const OF_OTHERS_THAN_CONSUMER: &[&str] =
+const CONSUMER_UNSUPPORTED: &[&str] =
     &["partition.assignment.strategy", "heartbeat.interval.ms", "session.timeout.ms", "share.acknowledgement.mode", "share.acquire.mode"];
 
 /// Properties that may not be set with `group.protocol=classic`.
-const OF_OTHERS_THAN_CLASSIC: &[&str] = &["group.remote.assignor", "share.acknowledgement.mode", "share.acquire.mode"];
+const CLASSIC_UNSUPPORTED: &[&str] = &["group.remote.assignor", "share.acknowledgement.mode", "share.acquire.mode"];
 
 /// Properties that share groups do not have, in the order in which Kafka lists them.
-const OF_OTHERS_THAN_SHARE_GROUPS: &[&str] = &[
+const SHARE_GROUP_UNSUPPORTED: &[&str] = &[
     "auto.offset.reset",
     "enable.auto.commit",
     "group.instance.id",
@@ -40,7 +40,7 @@ const OF_OTHERS_THAN_SHARE_GROUPS: &[&str] = &[
 
 impl ClientConfig {
     /// Returns a warning that lists the ignored properties. Fails if one is unsafe to ignore.
-    pub(super) fn without_effect(&self) -> Result<Option<String>, ConfigError> {
+    pub(super) fn check_ignored(&self) -> Result<Option<String>, ConfigError> {
         let mut ignored: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for (key, (value, _)) in self.values.iter().filter(|(_, (_, source))| *source != Source::Default) {
             let Some(definition) = definitions::find(key, self.kind.bit()) else { continue };
@@ -52,7 +52,7 @@ impl ClientConfig {
                 Effect::Ignored { harmless, reason } if !harmless.contains(&text.as_str()) => {
                     ignored.entry(reason).or_default().push(key);
                 }
-                Effect::Applied | Effect::OfSecurity | Effect::Ignored { .. } | Effect::Refused(_) => {}
+                Effect::Applied | Effect::Security | Effect::Ignored { .. } | Effect::Refused(_) => {}
             }
         }
         let ignored: Vec<String> = ignored.into_iter().map(|(reason, keys)| format!("{} ({reason})", keys.join(", "))).collect();
@@ -163,9 +163,9 @@ impl ClientConfig {
 
     pub(super) fn check_consumer(&mut self) -> Result<(), ConfigError> {
         let (circumstance, others): (_, &[&str]) = match self.string("group.protocol") {
-            _ if self.of_share_group => ("using a share group.", OF_OTHERS_THAN_SHARE_GROUPS),
-            Some(protocol) if protocol.eq_ignore_ascii_case("consumer") => ("group.protocol=CONSUMER", OF_OTHERS_THAN_CONSUMER),
-            _ => ("group.protocol=CLASSIC", OF_OTHERS_THAN_CLASSIC),
+            _ if self.of_share_group => ("using a share group.", SHARE_GROUP_UNSUPPORTED),
+            Some(protocol) if protocol.eq_ignore_ascii_case("consumer") => ("group.protocol=CONSUMER", CONSUMER_UNSUPPORTED),
+            _ => ("group.protocol=CLASSIC", CLASSIC_UNSUPPORTED),
         };
         let unsupported: Vec<&str> = others.iter().copied().filter(|key| self.is_set(key)).collect();
         let advice = match unsupported.iter().any(|key| key.starts_with("share.")) {

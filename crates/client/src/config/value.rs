@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn some_texts_that_kafka_refuses_are_accepted_too() {
+    fn parsing_is_more_lenient_than_kafkas() {
         for (key, text, value) in [
             ("sasl.kerberos.ticket.renew.jitter", "inf", "inf"),
             ("linger.ms", "5\u{a0}", "5"),
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_has_the_value_the_key_and_the_reason() {
+    fn error_has_value_key_and_reason() {
         let key = "sasl.login.refresh.window.factor";
         assert_eq!(parsed(key, "1.5"), Err(format!("Invalid value 1.5 for configuration {key}: Value must be no more than 1.0")));
         assert_eq!(parsed(key, "half"), Err(format!("Invalid value half for configuration {key}: Not a number of type DOUBLE")));

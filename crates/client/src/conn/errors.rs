@@ -46,10 +46,10 @@ impl Disconnect {
     /// Returns whether this is a transient socket failure. Not every [`Disconnect::Io`] is: that
     /// variant also reports an unavailable token and a port without TLS.
     #[doc(hidden)]
-    pub fn is_broken_off(&self) -> bool {
-        const OF_SOCKETS: [&str; 6] = ["broken pipe", "closed the", "connection ", "host unreachable", "network unreachable", "timed out"];
+    pub fn is_transient(&self) -> bool {
+        const SOCKET_ERRORS: [&str; 6] = ["broken pipe", "closed the", "connection ", "host unreachable", "network unreachable", "timed out"];
         match self {
-            Disconnect::Io(reason) => OF_SOCKETS.iter().any(|start| reason.to_lowercase().starts_with(start)),
+            Disconnect::Io(reason) => SOCKET_ERRORS.iter().any(|start| reason.to_lowercase().starts_with(start)),
             other => matches!(other, Disconnect::ClosedAtOnce | Disconnect::ClosedByPeer | Disconnect::RequestTimedOut),
         }
     }
@@ -196,10 +196,10 @@ pub enum RequestError {
     Disconnected { peer: SocketAddr, reason: Disconnect },
     #[error("{peer} did not answer {} within {} ms", name(*api), timeout.as_millis())]
     TimedOut { peer: SocketAddr, api: ApiKey, timeout: Duration },
-    #[error("the broker {peer} does not support {} at any version this client speaks ({}){}", name(*api), Versions(*ours), Offered(*theirs))]
+    #[error("the broker {peer} does not support {} at any version this client speaks ({}){}", name(*api), Versions(*ours), BrokerVersions(*theirs))]
     UnsupportedVersion { peer: SocketAddr, api: ApiKey, ours: VersionRange, theirs: Option<VersionRange> },
     /// The request needs a field that the common version does not have.
-    #[error("the broker speaks {} version {version}, which {}", name(*api), Lacks(error))]
+    #[error("the broker speaks {} version {version}, which {}", name(*api), MissingFeature(error))]
     Encode { api: ApiKey, version: i16, error: EncodeError },
     #[error("{peer} answered {} with something malformed: {error}", name(*api))]
     Decode { peer: SocketAddr, api: ApiKey, error: DecodeError },
@@ -220,9 +220,9 @@ fn name(api: ApiKey) -> &'static str {
 }
 
 /// Displays which feature of a request the negotiated version lacks.
-struct Lacks<'a>(&'a EncodeError);
+struct MissingFeature<'a>(&'a EncodeError);
 
-impl fmt::Display for Lacks<'_> {
+impl fmt::Display for MissingFeature<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             EncodeError::FieldNotInVersion { field: "group_instance_id", .. } => {
@@ -241,9 +241,9 @@ impl fmt::Display for Versions {
     }
 }
 
-struct Offered(Option<VersionRange>);
+struct BrokerVersions(Option<VersionRange>);
 
-impl fmt::Display for Offered {
+impl fmt::Display for BrokerVersions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.map_or(Ok(()), |range| write!(f, "; it speaks {}", Versions(range)))
     }

@@ -10,14 +10,14 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::login::Session;
-use super::spares::Spares;
+use super::buffer_pool::BufferPool;
 use super::writer::Writer;
 use super::{Disconnect, Outgoing, Shared, reason, tls};
 
 /// How much the reader allocates at a time for a frame that was announced but has not arrived.
 const READ_AHEAD: usize = 8 << 20;
 /// The minimum free buffer capacity for a socket read.
-const LEAST_READ: usize = 16 << 10;
+const MIN_READ: usize = 16 << 10;
 /// A frame with at least this many bytes outstanding gets a dedicated buffer.
 const LARGE_FRAME: usize = 128 << 10;
 
@@ -51,18 +51,18 @@ pub(super) async fn read_frames(mut socket: ReadHalf, shared: Arc<Shared>) {
 
 async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect {
     let max = shared.options.max_response_bytes;
-    let (mut buffer, mut spares, mut last_size) = (BytesMut::new(), Spares::default(), 0);
+    let (mut buffer, mut pool, mut last_size) = (BytesMut::new(), BufferPool::default(), 0);
     loop {
         // Reserve for a frame as large as the last one, so that it needs one read and no copy.
-        if buffer.is_empty() && (LEAST_READ / 2..LARGE_FRAME).contains(&last_size) {
-            buffer.reserve(last_size + 2 * LEAST_READ);
+        if buffer.is_empty() && (MIN_READ / 2..LARGE_FRAME).contains(&last_size) {
+            buffer.reserve(last_size + 2 * MIN_READ);
         }
-        if let Err(end) = await_frame(socket, &mut buffer, &mut spares).await {
+        if let Err(end) = await_frame(socket, &mut buffer, &mut pool).await {
             return closed_by_peer(shared, &buffer, end);
         }
         let responses = shared.state().responses;
         if responses == 0
-            && let Some(stranger) = recognise(&buffer)
+            && let Some(stranger) = detect_protocol(&buffer)
         {
             return stranger;
         }
@@ -73,7 +73,7 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
         if size > max {
             return if responses == 0 { Disconnect::NotKafka } else { Disconnect::ResponseTooLarge { size, max } };
         }
-        let mut frame = match read_frame(socket, &mut buffer, size, &mut spares).await {
+        let mut frame = match read_frame(socket, &mut buffer, size, &mut pool).await {
             Ok(frame) => frame,
             Err(end) => return closed_by_peer(shared, &buffer, end),
         };
@@ -96,11 +96,11 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
 }
 
 /// Reads the next frame's size prefix, and frees the pooled buffers if they expire first.
-async fn await_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, spares: &mut Spares) -> Result<(), io::Result<()>> {
-    if let Some(expiry) = spares.expiry() {
+async fn await_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, pool: &mut BufferPool) -> Result<(), io::Result<()>> {
+    if let Some(expiry) = pool.expiry() {
         match timeout_at(expiry, fill(socket, buffer, 4)).await {
             Ok(filled) => return filled,
-            Err(_) => *spares = Spares::default(),
+            Err(_) => *pool = BufferPool::default(),
         }
     }
     fill(socket, buffer, 4).await
@@ -108,12 +108,12 @@ async fn await_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, spares: &mut 
 
 /// Returns the frame that begins in `buffer`, which keeps what follows it. After an error, `buffer`
 /// holds what has arrived.
-async fn read_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, size: usize, spares: &mut Spares) -> Result<Bytes, io::Result<()>> {
+async fn read_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, size: usize, pool: &mut BufferPool) -> Result<Bytes, io::Result<()>> {
     if size < buffer.len() + LARGE_FRAME {
         fill(socket, buffer, size).await?;
         return Ok(buffer.split_to(size).freeze());
     }
-    let mut own = spares.take(size.min(READ_AHEAD) + LEAST_READ);
+    let mut own = pool.take(size.min(READ_AHEAD) + MIN_READ);
     own.extend_from_slice(buffer);
     buffer.clear();
     if let Err(end) = fill(socket, &mut own, size).await {
@@ -122,7 +122,7 @@ async fn read_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, size: usize, s
     }
     let frame = own.split_to(size).freeze();
     buffer.extend_from_slice(&own);
-    spares.keep(own);
+    pool.keep(own);
     Ok(frame)
 }
 
@@ -132,7 +132,7 @@ async fn fill(socket: &mut ReadHalf, buffer: &mut BytesMut, wanted: usize) -> Re
         let missing = wanted - buffer.len();
         // Reserving capacity may copy the buffered bytes.
         if buffer.is_empty() || buffer.capacity() - buffer.len() < missing {
-            buffer.reserve(missing.clamp(LEAST_READ, READ_AHEAD));
+            buffer.reserve(missing.clamp(MIN_READ, READ_AHEAD));
         }
         match socket.read_buf(buffer).await {
             Ok(0) => return Err(Ok(())),
@@ -145,7 +145,7 @@ async fn fill(socket: &mut ReadHalf, buffer: &mut BytesMut, wanted: usize) -> Re
 
 fn closed_by_peer(shared: &Shared, received: &[u8], end: io::Result<()>) -> Disconnect {
     match (shared.state().responses, end) {
-        (0, _) if !received.is_empty() => recognise(received).unwrap_or(Disconnect::NotKafka),
+        (0, _) if !received.is_empty() => detect_protocol(received).unwrap_or(Disconnect::NotKafka),
         (0, _) if shared.credentials.tls().is_none() => Disconnect::ClosedAtOnce,
         // With TLS 1.3, a client learns only at its first read that its certificate was refused.
         (0, Err(error)) => tls::failure(&shared.credentials, &error).unwrap_or(Disconnect::ClosedByPeer),
@@ -156,7 +156,7 @@ fn closed_by_peer(shared: &Shared, received: &[u8], end: io::Result<()>) -> Disc
 }
 
 /// Recognises other protocols by the first bytes of a response.
-fn recognise(first: &[u8]) -> Option<Disconnect> {
+fn detect_protocol(first: &[u8]) -> Option<Disconnect> {
     let text = first[..first.len().min(4)].to_ascii_uppercase();
     match text.as_slice() {
         b"HTTP" | b"<!DO" | b"<HTM" => Some(Disconnect::AnswersHttp),

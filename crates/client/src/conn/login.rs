@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_security::internal::{NoLogin, begin_login, note_refusal, prepare_login};
+use ottla_security::internal::{CredentialError, begin_login, note_refusal, prepare_login};
 use ottla_security::sasl::SaslClient;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::random::Random;
@@ -104,7 +104,7 @@ pub async fn prepare(config: &ClientConfig) -> Result<(), ConnectFailures> {
     })
 }
 
-fn disconnect(NoLogin { reason, is_final }: NoLogin) -> Disconnect {
+fn disconnect(CredentialError { reason, is_final }: CredentialError) -> Disconnect {
     if is_final { AuthenticationError::Credentials(reason).into() } else { Disconnect::Io(reason) }
 }
 

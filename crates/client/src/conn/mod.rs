@@ -20,7 +20,7 @@
 mod errors;
 mod frames;
 pub(crate) mod login;
-mod spares;
+mod buffer_pool;
 mod tls;
 mod writer;
 
@@ -149,7 +149,7 @@ fn highest_common(ours: VersionRange, theirs: VersionRange) -> Option<i16> {
 type ResponseBytes = Result<Bytes, Disconnect>;
 
 /// A type-erased request, so that the sending code is compiled once for all APIs.
-struct Encoded {
+struct EncodedRequest {
     api: ApiKey,
     version: i16,
     frame: Result<Frame, EncodeError>,
@@ -189,13 +189,13 @@ struct Shared {
 impl Shared {
     /// Encodes a request with a placeholder for its correlation id. The id is only known under the
     /// lock, and encoding takes too long to do it there.
-    fn encode<R: Request>(&self, request: &R, version: i16) -> Encoded {
-        Encoded { api: R::KEY, version, frame: encode_request(0, Some(&self.options.client_id), request, version) }
+    fn encode<R: Request>(&self, request: &R, version: i16) -> EncodedRequest {
+        EncodedRequest { api: R::KEY, version, frame: encode_request(0, Some(&self.options.client_id), request, version) }
     }
 
     /// Gives a request its correlation id.
-    fn prepare(&self, request: Encoded, has_answer: bool) -> Result<(Outgoing, oneshot::Receiver<ResponseBytes>), RequestError> {
-        let Encoded { api, version, frame } = request;
+    fn prepare(&self, request: EncodedRequest, has_answer: bool) -> Result<(Outgoing, oneshot::Receiver<ResponseBytes>), RequestError> {
+        let EncodedRequest { api, version, frame } = request;
         let mut chunks = frame.and_then(in_memory).map_err(|error| RequestError::Encode { api, version, error })?;
         let (sender, receiver) = oneshot::channel();
         let mut state = self.state();
@@ -536,7 +536,7 @@ impl Connection {
     /// Waits until the connection has ended, and closes it itself after `max_idle` without use. The
     /// future does not keep the connection open. It returns true if the other side or the network
     /// ended the connection.
-    pub(super) fn attend(&self, max_idle: Option<Duration>) -> impl Future<Output = bool> + Send + 'static {
+    pub(super) fn watch_close(&self, max_idle: Option<Duration>) -> impl Future<Output = bool> + Send + 'static {
         let mut stopped = self.handle.shared.shutdown.subscribe();
         let shared = Arc::downgrade(&self.handle.shared);
         async move {
@@ -665,7 +665,7 @@ impl Connection {
         Ok(Pending { call, request: PhantomData })
     }
 
-    fn queue(&self, request: Encoded, limit: Duration, has_answer: bool) -> Result<Call, RequestError> {
+    fn queue(&self, request: EncodedRequest, limit: Duration, has_answer: bool) -> Result<Call, RequestError> {
         let (api, version) = (request.api, request.version);
         let (outgoing, receiver) = self.handle.shared.prepare(request, has_answer)?;
         // The writer only ends after the connection has closed, and then the request gets the reason.

@@ -232,14 +232,14 @@ impl Committer {
                 self.sent.spawn(async move {
                     let outcome = commit.answered(pending).await;
                     if let Err(ConsumerError::Client(error)) = &outcome {
-                        is_elsewhere(&shared, error);
+                        coordinator_lost(&shared, error);
                     }
                     commit.finish(&shared, outcome);
                 });
             }
             Err(error) => {
                 if let ConsumerError::Client(error) = &error
-                    && is_elsewhere(&self.shared, error)
+                    && coordinator_lost(&self.shared, error)
                 {
                     self.unreachable = Some((Instant::now(), error.clone()));
                 }
@@ -269,7 +269,7 @@ impl Committer {
                 Err(_) => break,
             };
             if error.is(ErrorCode::StaleMemberEpoch) {
-                if !commit.is_by_present_member(shared) {
+                if !commit.is_by_current_member(shared) {
                     return Err(ConsumerError::CommitFailed);
                 }
                 // The response to the next heartbeat contains the new epoch.
@@ -283,7 +283,7 @@ impl Committer {
                 return Err(error.into());
             }
             match attempts.pause(error.clone()).await {
-                Ok(()) => drop(is_elsewhere(shared, &error)),
+                Ok(()) => drop(coordinator_lost(shared, &error)),
                 Err(ClientError::TimedOut { .. }) => return Err(timed_out(limit, Some(error))),
                 Err(error) => return Err(error.into()),
             }
@@ -294,7 +294,7 @@ impl Committer {
 }
 
 /// Invalidates the coordinator and returns true if it has moved or is unreachable.
-fn is_elsewhere(shared: &Shared, error: &ClientError) -> bool {
+fn coordinator_lost(shared: &Shared, error: &ClientError) -> bool {
     let unanswered = error.code().is_none_or(|code| code == ErrorCode::RequestTimedOut) && error.recovery().is_retriable();
     let is_elsewhere = unanswered || error.recovery() == Recovery::FindCoordinator;
     if let Some(group) = &shared.settings.group_id
@@ -316,14 +316,14 @@ impl Commit {
     /// Returns whether the commit still belongs to the current member. With KIP-848 a member's
     /// epoch increases with its group, and the positions remain its own until a partition is
     /// removed.
-    fn is_by_present_member(&self, shared: &Shared) -> bool {
+    fn is_by_current_member(&self, shared: &Shared) -> bool {
         let state = shared.state();
         let is_same = self.member.as_ref().is_some_and(|member| member.id == state.member.id);
         shared.settings.by_consumer_protocol && is_same && state.member.generation >= 0 && state.losses == self.losses
     }
 
     fn member(&self, shared: &Shared) -> Option<Member> {
-        if self.is_by_present_member(shared) { Some(shared.state().member.clone()) } else { self.member.clone() }
+        if self.is_by_current_member(shared) { Some(shared.state().member.clone()) } else { self.member.clone() }
     }
 
     /// Finds the coordinator and sends the commit.

@@ -22,7 +22,7 @@ const FINAL_EPOCH: i32 = -1;
 
 /// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct FetchParams {
     /// Zero if it is unknown.
     pub(super) topic_id: Uuid,
     pub(super) offset: i64,
@@ -32,7 +32,7 @@ pub(super) struct Wanted {
 
 /// The classification of a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answered {
+pub(super) enum ResponseKind {
     /// It covers every requested partition.
     Full,
     /// It only contains changes.
@@ -40,9 +40,9 @@ pub(super) enum Answered {
     /// It is empty, because the broker only wanted to throttle.
     Throttled,
     /// The broker has forgotten the session; the next fetch may follow at once.
-    Forgotten,
+    Evicted,
     /// It does not match the request and cannot be used.
-    Odd,
+    Mismatched,
     /// It is an error that applies to all partitions.
     Refused(ErrorCode),
 }
@@ -52,14 +52,14 @@ pub(super) struct FetchSession {
     id: i32,
     epoch: i32,
     by_id: bool,
-    partitions: BTreeMap<TopicPartition, Wanted>,
+    partitions: BTreeMap<TopicPartition, FetchParams>,
     /// The order of the next full fetch. Within a session the broker keeps the order.
     order: FetchOrder<TopicPartition>,
 }
 
 impl FetchSession {
     /// Fills `request` to fetch `next`, with topic ids instead of names if `by_id` is set.
-    pub(super) fn plan(&mut self, next: BTreeMap<TopicPartition, Wanted>, by_id: bool, request: &mut FetchRequest) {
+    pub(super) fn plan(&mut self, next: BTreeMap<TopicPartition, FetchParams>, by_id: bool, request: &mut FetchRequest) {
         if self.by_id != by_id {
             // This ends the session and starts another one.
             self.epoch = FULL_EPOCH;
@@ -86,7 +86,7 @@ impl FetchSession {
         });
         request.topics = topics.collect();
         // A topic with the same name and another id is another topic.
-        let stays = |after: &Wanted, before: &Wanted| !by_id || after.topic_id == before.topic_id;
+        let stays = |after: &FetchParams, before: &FetchParams| !by_id || after.topic_id == before.topic_id;
         let forgotten = self.partitions.iter().filter(|(partition, before)| {
             let stays = next.get(partition).is_some_and(|after| stays(after, before));
             !full && !stays
@@ -107,21 +107,21 @@ impl FetchSession {
     }
 
     /// Updates the session with the response to the last planned fetch.
-    pub(super) fn answered(&mut self, response: &FetchResponse) -> Answered {
+    pub(super) fn answered(&mut self, response: &FetchResponse) -> ResponseKind {
         let code = ErrorCode::from_code(response.error_code);
         if code.is_error() {
             return match code {
                 ErrorCode::FetchSessionIdNotFound => {
                     self.restart();
-                    Answered::Forgotten
+                    ResponseKind::Evicted
                 }
                 ErrorCode::InvalidFetchSessionEpoch | ErrorCode::FetchSessionTopicIdError => {
                     self.failed();
-                    Answered::Forgotten
+                    ResponseKind::Evicted
                 }
                 code => {
                     self.failed();
-                    Answered::Refused(code)
+                    ResponseKind::Refused(code)
                 }
             };
         }
@@ -132,7 +132,7 @@ impl FetchSession {
                 let named = name.map(|name| TopicPartition::new(name, partition.partition_index));
                 let Some(known) = named.filter(|named| self.partitions.contains_key(named)) else {
                     self.failed();
-                    return Answered::Odd;
+                    return ResponseKind::Mismatched;
                 };
                 if self.epoch == FULL_EPOCH && partition.records.as_ref().is_some_and(|records| !records.is_empty()) {
                     served.push(known);
@@ -145,16 +145,16 @@ impl FetchSession {
                 NO_SESSION => self.restart(),
                 _ => self.epoch = self.epoch.checked_add(1).unwrap_or(1),
             }
-            return Answered::Incremental;
+            return ResponseKind::Incremental;
         }
         served.iter().for_each(|partition| self.order.move_to_end(partition));
         let answer = match answered {
-            0 if response.throttle_time_ms > 0 && !self.partitions.is_empty() => Answered::Throttled,
-            count if count < self.partitions.len() => Answered::Odd,
-            _ => Answered::Full,
+            0 if response.throttle_time_ms > 0 && !self.partitions.is_empty() => ResponseKind::Throttled,
+            count if count < self.partitions.len() => ResponseKind::Mismatched,
+            _ => ResponseKind::Full,
         };
         match (answer, response.session_id) {
-            (Answered::Full, id) if id != NO_SESSION => (self.id, self.epoch) = (id, 1),
+            (ResponseKind::Full, id) if id != NO_SESSION => (self.id, self.epoch) = (id, 1),
             _ => self.restart(),
         }
         answer
@@ -170,7 +170,7 @@ impl FetchSession {
     }
 
     /// Returns the fetch that ends the session, if there is one.
-    pub(super) fn farewell(&self) -> Option<FetchRequest> {
+    pub(super) fn final_request(&self) -> Option<FetchRequest> {
         let request = FetchRequest { session_id: self.id, session_epoch: FINAL_EPOCH, replica_id: -1, ..Default::default() };
         (self.id != NO_SESSION).then_some(request)
     }
@@ -187,8 +187,8 @@ mod tests {
 
     const ID: Uuid = Uuid::from_u128(7);
 
-    fn wanted(partitions: &[(i32, i64)]) -> BTreeMap<TopicPartition, Wanted> {
-        let wanted = |offset| Wanted { topic_id: ID, offset, leader_epoch: 0, max_bytes: 100 };
+    fn wanted(partitions: &[(i32, i64)]) -> BTreeMap<TopicPartition, FetchParams> {
+        let wanted = |offset| FetchParams { topic_id: ID, offset, leader_epoch: 0, max_bytes: 100 };
         partitions.iter().map(|(partition, offset)| (TopicPartition::new("t", *partition), wanted(*offset))).collect()
     }
 
@@ -200,9 +200,9 @@ mod tests {
     }
 
     /// Session id and epoch, partitions with offsets, and forgotten partitions.
-    type Said = ((i32, i32), Vec<(i32, i64)>, Vec<i32>);
+    type RequestSummary = ((i32, i32), Vec<(i32, i64)>, Vec<i32>);
 
-    fn plan(session: &mut FetchSession, partitions: &[(i32, i64)]) -> Said {
+    fn plan(session: &mut FetchSession, partitions: &[(i32, i64)]) -> RequestSummary {
         let mut request = FetchRequest::default();
         session.plan(wanted(partitions), true, &mut request);
         let asked = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (it.partition, it.fetch_offset)));
@@ -213,28 +213,28 @@ mod tests {
     fn established() -> FetchSession {
         let mut session = FetchSession::default();
         assert_eq!(plan(&mut session, &[(0, 5), (1, 6)]), ((0, 0), vec![(0, 5), (1, 6)], vec![]));
-        assert_eq!(session.answered(&response(9, &[0, 1])), Answered::Full);
+        assert_eq!(session.answered(&response(9, &[0, 1])), ResponseKind::Full);
         session
     }
 
     #[test]
-    fn a_session_says_only_what_changed() {
+    fn incremental_fetch_contains_only_changes() {
         let mut session = established();
         assert_eq!(plan(&mut session, &[(0, 5), (1, 7)]), ((9, 1), vec![(1, 7)], vec![]));
-        assert_eq!(session.answered(&response(9, &[1])), Answered::Incremental);
+        assert_eq!(session.answered(&response(9, &[1])), ResponseKind::Incremental);
         assert_eq!(plan(&mut session, &[(1, 7), (2, 0)]), ((9, 2), vec![(2, 0)], vec![0]), "one gone, one new");
-        assert_eq!(session.answered(&response(9, &[])), Answered::Incremental);
+        assert_eq!(session.answered(&response(9, &[])), ResponseKind::Incremental);
         assert_eq!(plan(&mut session, &[(1, 7), (2, 0)]), ((9, 3), vec![], vec![]));
     }
 
     #[test]
-    fn a_broker_without_room_gets_full_fetches() {
+    fn fetches_stay_full_if_broker_creates_no_session() {
         let mut session = FetchSession::default();
         for _ in 0..2 {
             assert_eq!(plan(&mut session, &[(0, 5)]), ((0, 0), vec![(0, 5)], vec![]));
-            assert_eq!(session.answered(&response(0, &[0])), Answered::Full);
+            assert_eq!(session.answered(&response(0, &[0])), ResponseKind::Full);
         }
-        assert_eq!(session.farewell(), None);
+        assert_eq!(session.final_request(), None);
     }
 
     #[test]
@@ -250,38 +250,38 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_the_broker_forgot_begins_anew() {
+    fn evicted_session_is_recreated() {
         let refused = |code: ErrorCode| FetchResponse { error_code: code.code(), ..Default::default() };
         let mut session = established();
         plan(&mut session, &[(0, 5), (1, 6)]);
-        assert_eq!(session.answered(&refused(ErrorCode::FetchSessionIdNotFound)), Answered::Forgotten);
+        assert_eq!(session.answered(&refused(ErrorCode::FetchSessionIdNotFound)), ResponseKind::Evicted);
         assert_eq!(plan(&mut session, &[(0, 5), (1, 6)]), ((0, 0), vec![(0, 5), (1, 6)], vec![]));
         let mut session = established();
         plan(&mut session, &[(0, 5), (1, 6)]);
-        assert_eq!(session.answered(&refused(ErrorCode::InvalidFetchSessionEpoch)), Answered::Forgotten);
+        assert_eq!(session.answered(&refused(ErrorCode::InvalidFetchSessionEpoch)), ResponseKind::Evicted);
         assert_eq!(plan(&mut session, &[(0, 5)]), ((9, 0), vec![(0, 5)], vec![]), "the old one is ended by the way");
         let mut session = established();
         plan(&mut session, &[(0, 5), (1, 6)]);
-        assert_eq!(session.answered(&refused(ErrorCode::UnknownTopicId)), Answered::Refused(ErrorCode::UnknownTopicId));
+        assert_eq!(session.answered(&refused(ErrorCode::UnknownTopicId)), ResponseKind::Refused(ErrorCode::UnknownTopicId));
     }
 
     #[test]
-    fn a_lost_answer_ends_the_session() {
+    fn lost_response_closes_the_session() {
         let mut session = established();
         plan(&mut session, &[(0, 5), (1, 6)]);
         session.failed();
         assert_eq!(plan(&mut session, &[(0, 5), (1, 6)]), ((9, 0), vec![(0, 5), (1, 6)], vec![]));
-        assert_eq!(session.farewell().map(|request| (request.session_id, request.session_epoch)), Some((9, -1)));
+        assert_eq!(session.final_request().map(|request| (request.session_id, request.session_epoch)), Some((9, -1)));
     }
 
     #[test]
-    fn an_answer_that_does_not_fit_is_not_used() {
+    fn mismatched_response_is_discarded() {
         let mut session = FetchSession::default();
         plan(&mut session, &[(0, 5), (1, 6)]);
-        assert_eq!(session.answered(&response(9, &[0])), Answered::Odd, "a full answer lists everything");
+        assert_eq!(session.answered(&response(9, &[0])), ResponseKind::Mismatched, "a full answer lists everything");
         let mut session = established();
         plan(&mut session, &[(0, 5), (1, 6)]);
-        assert_eq!(session.answered(&response(9, &[2])), Answered::Odd, "nobody asked for it");
+        assert_eq!(session.answered(&response(9, &[2])), ResponseKind::Mismatched, "nobody asked for it");
         assert_eq!(plan(&mut session, &[(0, 5)]), ((9, 0), vec![(0, 5)], vec![]));
     }
 
@@ -290,12 +290,12 @@ mod tests {
         let mut session = FetchSession::default();
         plan(&mut session, &[(0, 5)]);
         let throttled = FetchResponse { throttle_time_ms: 100, ..Default::default() };
-        assert_eq!(session.answered(&throttled), Answered::Throttled);
+        assert_eq!(session.answered(&throttled), ResponseKind::Throttled);
         assert_eq!(plan(&mut session, &[(0, 5)]), ((0, 0), vec![(0, 5)], vec![]));
     }
 
     #[test]
-    fn a_topic_that_was_created_anew_is_forgotten_and_asked_for() {
+    fn recreated_topic_is_removed_from_session_and_added_again() {
         let mut session = established();
         let mut next = wanted(&[(0, 0), (1, 6)]);
         let other = Uuid::from_u128(8);

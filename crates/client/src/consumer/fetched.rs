@@ -24,7 +24,7 @@ use super::{ConsumerRecord, LentRecord};
 use crate::admin::IsolationLevel;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reading {
+pub(crate) struct ReadOptions {
     pub(crate) isolation_level: IsolationLevel,
     pub(crate) check_crcs: bool,
 }
@@ -32,12 +32,12 @@ pub(crate) struct Reading {
 /// A function that gets borrowed records.
 pub(super) type Visit<'a> = dyn FnMut(&LentRecord<'_>) + 'a;
 
-pub(crate) struct Fetched {
+pub(crate) struct CompletedFetch {
     pub(super) partition: TopicPartition,
     topic: Arc<str>,
     /// The assignment or seek that the fetch belongs to; see `Assigned::serial`.
     pub(super) serial: u64,
-    reading: Reading,
+    reading: ReadOptions,
     bytes: Bytes,
     /// The position in `bytes` of the current batch, and of the next one.
     batch_at: usize,
@@ -59,17 +59,17 @@ pub(crate) struct Fetched {
     aborting: HashSet<i64>,
 }
 
-impl Fetched {
+impl CompletedFetch {
     pub(crate) fn new(
         partition: TopicPartition,
         serial: u64,
         fetch_offset: i64,
         bytes: Bytes,
         mut aborted: Vec<AbortedTransaction>,
-        reading: Reading,
-    ) -> Fetched {
+        reading: ReadOptions,
+    ) -> CompletedFetch {
         aborted.shared_sort_by_key(|transaction| transaction.first_offset);
-        Fetched {
+        CompletedFetch {
             topic: Arc::from(partition.topic.as_str()),
             partition,
             serial,
@@ -190,7 +190,7 @@ impl Fetched {
         self.records.is_empty() && self.messages.is_none()
     }
 
-    /// Moves past the batch that [`Fetched::next`] could not read. Returns the offset after it;
+    /// Moves past the batch that [`CompletedFetch::next`] could not read. Returns the offset after it;
     /// `None` if not even its header can be read, so that nothing after it can be found.
     pub(crate) fn skip_batch(&mut self) -> Option<i64> {
         self.records.clear();
@@ -224,7 +224,7 @@ impl Fetched {
             }
         }
         if let Some(batch) = batch {
-            let Fetched { partition, next_offset, last_epoch, timestamp_type, unpacked, .. } = self;
+            let CompletedFetch { partition, next_offset, last_epoch, timestamp_type, unpacked, .. } = self;
             let unpacked = batch.unpack(DecompressionLimits::default(), unpacked)?;
             batch.visit_unpacked::<BatchError>(unpacked, |record| {
                 if record.offset >= *next_offset {
@@ -235,7 +235,7 @@ impl Fetched {
                 Ok(())
             })?;
         }
-        // As in [`Fetched::next`]: the batch can end after its last record.
+        // As in [`CompletedFetch::next`]: the batch can end after its last record.
         self.next_offset = self.next_offset.max(self.batch_end);
         Ok(Some(count))
     }

@@ -4,7 +4,7 @@
 //! makes it the group's leader, and joins again when the coordinator asks for it or the topics
 //! change.
 //!
-//! Invariants: partitions are only revoked with the [`Permission`] of a poll. Without it they are
+//! Invariants: partitions are only revoked with the [`RevokePermission`] of a poll. Without it they are
 //! lost, when the coordinator no longer knows the member, and the next join waits for a poll.
 //! Heartbeats continue while the task waits for permission.
 //!
@@ -22,12 +22,12 @@ use tokio::sync::Notify;
 
 use super::assignors::{Assignor, Member, TopicRacks};
 use super::commits::Positions;
-use super::state::{self, Permission};
+use super::state::{self, RevokePermission};
 use super::{RebalanceEvent, Shared, protocol};
 use crate::cluster::Topics;
 use crate::error::{ApiError, ClientError};
-use crate::group::Woken;
-use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
+use crate::group::WakeReason;
+use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, NextStep};
 use crate::metadata::Metadata;
 
 struct ConsumerProtocol {
@@ -72,18 +72,18 @@ impl GroupProtocol for ConsumerProtocol {
         "consumer"
     }
 
-    fn wait_outside(&mut self) -> BoxFuture<'_, Next> {
+    fn wait_to_join(&mut self) -> BoxFuture<'_, NextStep> {
         Box::pin(async {
-            match self.shared.wait_outside().await {
-                Woken::Join => Next::Join,
-                Woken::Leave => Next::Leave("the consumer unsubscribed from all topics"),
+            match self.shared.wait_to_join().await {
+                WakeReason::Join => NextStep::Join,
+                WakeReason::Leave => NextStep::Leave("the consumer unsubscribed from all topics"),
             }
         })
     }
 
-    fn on_join_prepare<'a>(&'a mut self, group: &'a mut Group) -> BoxFuture<'a, Result<(), Next>> {
+    fn on_join_prepare<'a>(&'a mut self, group: &'a mut Group) -> BoxFuture<'a, Result<(), NextStep>> {
         Box::pin(async move {
-            self.topics = self.shared.subscribed_topics().ok_or(Next::Wait)?;
+            self.topics = self.shared.subscribed_topics().ok_or(NextStep::Wait)?;
             self.revoke_before_join(group).await
         })
     }
@@ -125,19 +125,19 @@ impl GroupProtocol for ConsumerProtocol {
     }
 
     fn on_join_complete<'a>(&'a mut self, group: &'a mut Group, _: &'a str, assignment: Bytes) -> BoxFuture<'a, Result<(), Interruption>> {
-        Box::pin(self.take_assignment(group, assignment))
+        Box::pin(self.apply_assignment(group, assignment))
     }
 
-    fn check(&mut self, group: &mut Group) -> Option<Next> {
-        let Some(topics) = self.shared.subscribed_topics() else { return Some(Next::Wait) };
+    fn check(&mut self, group: &mut Group) -> Option<NextStep> {
+        let Some(topics) = self.shared.subscribed_topics() else { return Some(NextStep::Wait) };
         if topics != self.topics {
             group.set_reason("the subscription has changed");
-            return Some(Next::Join);
+            return Some(NextStep::Join);
         }
         let metadata = self.shared.cluster.metadata();
         if self.counted.iter().any(|(name, count)| partition_count(&metadata, name) != *count) {
             group.set_reason("the topics' partitions have changed");
-            return Some(Next::Join);
+            return Some(NextStep::Join);
         }
         self.shared.is_idle().then(leave_as_idle)
     }
@@ -169,19 +169,19 @@ impl GroupProtocol for ConsumerProtocol {
 impl ConsumerProtocol {
     /// Waits until a poll permits to revoke partitions, and returns all positions at that moment.
     /// Returns `Err` if the task has to do something else instead.
-    async fn permission(&mut self, group: &mut Group, taken: BTreeSet<TopicPartition>) -> Result<Positions, Next> {
+    async fn permission(&mut self, group: &mut Group, taken: BTreeSet<TopicPartition>) -> Result<Positions, NextStep> {
         self.shared.request_permission(taken);
         loop {
             {
                 let mut state = self.shared.state();
-                if let Permission::Granted(_) = state.permission
-                    && let Permission::Granted(positions) = std::mem::take(&mut state.permission)
+                if let RevokePermission::Granted(_) = state.permission
+                    && let RevokePermission::Granted(positions) = std::mem::take(&mut state.permission)
                 {
                     return Ok(positions);
                 }
                 if !state.is_subscribed() {
-                    state.permission = Permission::NotNeeded;
-                    return Err(Next::Wait);
+                    state.permission = RevokePermission::NotNeeded;
+                    return Err(NextStep::Wait);
                 }
             }
             if self.shared.is_idle() {
@@ -193,7 +193,7 @@ impl ConsumerProtocol {
 
     /// Commits `positions` if commits are automatic, and sends heartbeats meanwhile. Returns `Err`
     /// as [`ConsumerProtocol::permission`].
-    async fn commit(&mut self, group: &mut Group, positions: Positions) -> Result<(), Next> {
+    async fn commit(&mut self, group: &mut Group, positions: Positions) -> Result<(), NextStep> {
         if self.shared.settings.auto_commit_interval.is_none() {
             return Ok(());
         }
@@ -204,12 +204,12 @@ impl ConsumerProtocol {
                 tracing::warn!(%error, "the commit before a rebalance failed");
             }
         };
-        group.beating_until(self, committing).await
+        group.heartbeat_until(self, committing).await
     }
 
     /// Revokes partitions before a join: all of them, or in a cooperative group those of topics
     /// that are no longer subscribed.
-    async fn revoke_before_join(&mut self, group: &mut Group) -> Result<(), Next> {
+    async fn revoke_before_join(&mut self, group: &mut Group) -> Result<(), NextStep> {
         let taken: BTreeSet<TopicPartition> = {
             let state = self.shared.state();
             if state.assigned().is_empty() {
@@ -244,7 +244,7 @@ impl ConsumerProtocol {
         if !wanted.is_empty() {
             let cluster = self.shared.cluster.clone();
             let refreshing = cluster.refresh(Topics::Named(&wanted), self.shared.auto_create());
-            group.beating_until(self, refreshing).await??;
+            group.heartbeat_until(self, refreshing).await??;
         }
         let metadata = self.shared.cluster.metadata();
         let mut topics = TopicRacks::new();
@@ -273,7 +273,7 @@ impl ConsumerProtocol {
     }
 
     /// Applies the leader's assignment. A cooperative member rejoins after revoking partitions.
-    async fn take_assignment(&mut self, group: &mut Group, assignment: Bytes) -> Result<(), Interruption> {
+    async fn apply_assignment(&mut self, group: &mut Group, assignment: Bytes) -> Result<(), Interruption> {
         let partitions =
             protocol::read_assignment(assignment).map_err(|error| inconsistent(format!("the assignment cannot be read: {error}")))?;
         self.last_assigned = Some((partitions.clone(), group.generation()));
@@ -283,7 +283,7 @@ impl ConsumerProtocol {
             state.last_member = state.member.clone();
             if state.subscription.is_by_group() && !assigned.iter().all(|partition| state.subscription.covers(&partition.topic)) {
                 group.set_reason("the subscription has changed since the member joined");
-                return Err(Next::Join.into());
+                return Err(NextStep::Join.into());
             }
         }
         let owned: BTreeSet<TopicPartition> = self.shared.state().assigned().keys().cloned().collect_set();
@@ -296,7 +296,7 @@ impl ConsumerProtocol {
         {
             let mut state = self.shared.state();
             if !state.is_subscribed() {
-                return Err(Next::Wait.into());
+                return Err(NextStep::Wait.into());
             }
             state.end_rebalance(assigned.clone());
         }
@@ -306,16 +306,16 @@ impl ConsumerProtocol {
         self.shared.tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
         self.shared.tell(RebalanceEvent::Assigned(assigned.difference(&owned).cloned().collect()));
         group.set_reason("need to revoke partitions and re-join");
-        if rejoin { Err(Next::Join.into()) } else { Ok(()) }
+        if rejoin { Err(NextStep::Join.into()) } else { Ok(()) }
     }
 }
 
-fn leave_as_idle() -> Next {
+fn leave_as_idle() -> NextStep {
     tracing::warn!(
         "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the records: \
          leaving the group until the next poll"
     );
-    Next::Leave("consumer poll timeout has expired.")
+    NextStep::Leave("consumer poll timeout has expired.")
 }
 
 fn inconsistent(message: String) -> ClientError {

@@ -28,7 +28,7 @@ mod membership;
 pub(crate) mod offsets;
 pub(crate) mod partition_reader;
 pub(crate) mod peek;
-mod places;
+mod seek_target;
 mod positions;
 mod protocol;
 mod rebalance;
@@ -210,13 +210,13 @@ impl Shared {
 }
 
 /// Marks a poll as active until it ends or its future is dropped.
-struct Polling<'a>(Option<&'a Shared>);
+struct PollGuard<'a>(Option<&'a Shared>);
 
-impl<'a> Polling<'a> {
-    fn start(shared: &'a Shared, has_hook: bool) -> Polling<'a> {
+impl<'a> PollGuard<'a> {
+    fn start(shared: &'a Shared, has_hook: bool) -> PollGuard<'a> {
         shared.state().begin_poll(has_hook);
         shared.group_wake.notify_one();
-        Polling(Some(shared))
+        PollGuard(Some(shared))
     }
 
     /// Ends the poll under the lock under which it took its records. Otherwise a rebalance could
@@ -227,7 +227,7 @@ impl<'a> Polling<'a> {
     }
 }
 
-impl Drop for Polling<'_> {
+impl Drop for PollGuard<'_> {
     fn drop(&mut self) {
         if let Some(shared) = self.0 {
             shared.state().end_poll();
@@ -238,7 +238,7 @@ impl Drop for Polling<'_> {
 /// The default time limit for closing a consumer, as in Kafka.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The part of the close timeout that is reserved for leaving the group.
-const TO_LEAVE: Duration = Duration::from_millis(500);
+const LEAVE_RESERVE: Duration = Duration::from_millis(500);
 
 /// A consumer. Dropping it ends its tasks without waiting; [`Consumer::close`] first commits and
 /// leaves the group.
@@ -415,7 +415,7 @@ impl Consumer {
         is_nothing: impl Fn(&T) -> bool,
     ) -> Result<T, ConsumerError> {
         self.shared.auto_commit_if_due();
-        let polling = Polling::start(&self.shared, has_hook);
+        let polling = PollGuard::start(&self.shared, has_hook);
         loop {
             let mut ready = std::pin::pin!(self.shared.ready.notified());
             ready.as_mut().enable();
@@ -482,7 +482,7 @@ impl Consumer {
                 true if auto_commit => state.positions(),
                 _ => commits::Positions::new(),
             };
-            outcome = self.shared.commit(positions, timeout - (timeout / 4).min(TO_LEAVE)).await;
+            outcome = self.shared.commit(positions, timeout - (timeout / 4).min(LEAVE_RESERVE)).await;
         }
         self.shared.closing.send_replace(true);
         for mut task in tasks.drain(..) {

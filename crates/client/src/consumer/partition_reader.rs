@@ -12,7 +12,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchError;
 use tokio::sync::futures::Notified;
 
-use super::fetched::Fetched;
+use super::fetched::CompletedFetch;
 use super::settings::Settings;
 use super::state::Subscription;
 use super::{Consumer, ConsumerError, ConsumerRecord, LentRecord};
@@ -31,7 +31,7 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 pub struct PartitionReader(Consumer);
 
 /// The result of polling one partition.
-pub enum Taken {
+pub enum PartitionPoll {
     Batches(Box<Batches>),
     /// No response is buffered. `lag` is as of the last fetch. It is unknown while fetches fail,
     /// and after a response that was buffered for long.
@@ -42,7 +42,7 @@ pub enum Taken {
 
 /// The batches of one partition in one response.
 pub struct Batches {
-    fetched: Fetched,
+    fetched: CompletedFetch,
     /// The end of the partition at the time of the response, by the reader's isolation level.
     pub end_offset: Option<i64>,
 }
@@ -50,7 +50,7 @@ pub struct Batches {
 impl PartitionReader {
     /// Starts the reader's tasks. `config` must not name a group.
     pub fn start(config: &ClientConfig, cluster: &Cluster, client_id: &str) -> Result<PartitionReader, ConsumerError> {
-        let settings = Settings { is_taken_by_partition: true, ..Settings::new(config)? };
+        let settings = Settings { polls_by_partition: true, ..Settings::new(config)? };
         let consumer = Consumer::start(settings, cluster.with_own_connections(Use::Fetch, config, client_id));
         consumer.shared.state().subscription = Subscription::Manual;
         Ok(PartitionReader(consumer))
@@ -76,10 +76,10 @@ impl PartitionReader {
     }
 
     /// Returns the next response of a partition, and starts to fetch the one after it.
-    pub fn take(&self, partition: &TopicPartition) -> Taken {
+    pub fn take(&self, partition: &TopicPartition) -> PartitionPoll {
         let mut state = self.0.shared.state();
         let fetched = state.take_whole(partition);
-        let Some(assigned) = state.partition_mut(partition) else { return Taken::Nothing { lag: None } };
+        let Some(assigned) = state.partition_mut(partition) else { return PartitionPoll::Nothing { lag: None } };
         let (end_offset, age) = (assigned.high_watermark, assigned.answered_at.map(|at| at.elapsed()));
         let lag = end_offset.map(|end| (end - assigned.fetch_offset).max(0));
         if fetched.is_some() && lag == Some(0) && age.is_none_or(|age| age > OUTDATED_AFTER) {
@@ -90,11 +90,11 @@ impl PartitionReader {
         match fetched {
             Some(fetched) => {
                 self.0.shared.wake.notify_one();
-                Taken::Batches(Box::new(Batches { fetched, end_offset }))
+                PartitionPoll::Batches(Box::new(Batches { fetched, end_offset }))
             }
             None => {
                 let limit = self.0.shared.settings.fetch_max_wait.saturating_add(OVERDUE_AFTER);
-                Taken::Nothing { lag: lag.filter(|_| age.is_some_and(|age| age <= limit)) }
+                PartitionPoll::Nothing { lag: lag.filter(|_| age.is_some_and(|age| age <= limit)) }
             }
         }
     }

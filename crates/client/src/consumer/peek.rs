@@ -8,7 +8,7 @@ use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 use ottla_wire::protocol::records::Records;
 
 use super::ConsumerRecord;
-use super::fetched::{Fetched, Reading};
+use super::fetched::{CompletedFetch, ReadOptions};
 use crate::admin::IsolationLevel;
 use crate::cluster::Cluster;
 use crate::conn::Connection;
@@ -22,7 +22,7 @@ const LAST_BY_NAME: i16 = 12;
 const MAX_WAIT_MS: i32 = 2000;
 
 /// Each fetch waits 500 ms for remote storage, regardless of its `max_wait_ms`.
-const FETCHES_FOR_A_SLOW_BUCKET: usize = 20;
+const MAX_REMOTE_FETCHES: usize = 20;
 
 /// What to read of a partition. The offset must be before the partition's end.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ pub struct Peek {
 }
 
 /// The batches of one partition. There is at least one.
-pub struct Peeked(Fetched);
+pub struct Peeked(CompletedFetch);
 
 impl Peeked {
     pub fn partition(&self) -> i32 {
@@ -77,7 +77,7 @@ pub fn peek<'a>(
 ) -> BoxFuture<'a, Result<Vec<Peeked>, ClientError>> {
     Box::pin(async move {
         let cluster = cluster.until(tokio::time::Instant::now() + cluster.call_timeout());
-        let peeked = fetch(&cluster, topic, wanted, max_bytes, Reading { isolation_level, check_crcs: true }).await;
+        let peeked = fetch(&cluster, topic, wanted, max_bytes, ReadOptions { isolation_level, check_crcs: true }).await;
         if peeked.is_err() {
             cluster.expire_topic(topic);
         }
@@ -88,7 +88,7 @@ pub fn peek<'a>(
 /// Fetches one topic by name. Retries while the first partition has records at its offset but the
 /// broker returns none, which happens when remote storage is slow.
 pub async fn fetch_existing(cluster: &Cluster, connection: &Connection, request: &FetchRequest) -> Result<FetchResponse, ClientError> {
-    let (version, mut left) = (connection.version_up_to::<FetchRequest>(LAST_BY_NAME)?, FETCHES_FOR_A_SLOW_BUCKET);
+    let (version, mut left) = (connection.version_up_to::<FetchRequest>(LAST_BY_NAME)?, MAX_REMOTE_FETCHES);
     let wanted = request.topics.first().and_then(|topic| topic.partitions.first());
     let mut response = connection.start_at(request, version, cluster.request_timeout(), true)?.answer().await?;
     while let (Some(wanted), Some(data)) = (wanted, response.responses.first_mut().and_then(|topic| topic.partitions.first_mut()))
@@ -108,7 +108,7 @@ pub async fn fetch_existing(cluster: &Cluster, connection: &Connection, request:
     Ok(response)
 }
 
-async fn fetch(cluster: &Cluster, topic: &str, wanted: &[Peek], max_bytes: usize, reading: Reading) -> Result<Vec<Peeked>, ClientError> {
+async fn fetch(cluster: &Cluster, topic: &str, wanted: &[Peek], max_bytes: usize, reading: ReadOptions) -> Result<Vec<Peeked>, ClientError> {
     let partitions: Vec<TopicPartition> = wanted.iter().map(|peek| TopicPartition::new(topic, peek.partition)).collect();
     let leaders = cluster.leaders(&partitions).await;
     let Some(first) = leaders.first() else { return Ok(Vec::new()) };
@@ -137,7 +137,7 @@ async fn fetch(cluster: &Cluster, topic: &str, wanted: &[Peek], max_bytes: usize
         let Some(peek) = wanted.iter().find(|peek| peek.partition == data.partition_index) else { continue };
         let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
         let aborted = data.aborted_transactions.unwrap_or_default();
-        let fetched = Fetched::new(TopicPartition::new(topic, peek.partition), 0, 0, bytes, aborted, reading);
+        let fetched = CompletedFetch::new(TopicPartition::new(topic, peek.partition), 0, 0, bytes, aborted, reading);
         if fetched.end().is_some_and(|end| end > peek.offset) {
             peeked.push(Peeked(fetched));
         }

@@ -11,8 +11,8 @@ use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::places::Place;
-use super::state::{Need, State};
+use super::seek_target::SeekTarget;
+use super::state::{Prerequisite, State};
 use super::{Consumer, ConsumerError, OffsetAndMetadata};
 use crate::admin::{ListedOffset, OffsetSpec, Results};
 use crate::error::ClientError;
@@ -33,29 +33,29 @@ impl Consumer {
 
     /// Continues at the first available record. An empty list means all assigned partitions.
     pub fn seek_to_beginning(&self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
-        self.seek_to(partitions, Place::Beginning)
+        self.seek_to(partitions, SeekTarget::Beginning)
     }
 
     /// Continues after the last record. An empty list means all assigned partitions.
     pub fn seek_to_end(&self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
-        self.seek_to(partitions, Place::End)
+        self.seek_to(partitions, SeekTarget::End)
     }
 
     /// Continues at the first record with this timestamp (in milliseconds) or a later one, or after
     /// the last record if there is none. An empty list means all assigned partitions.
     pub fn seek_to_time(&self, partitions: &[TopicPartition], timestamp: i64) -> Result<(), ConsumerError> {
-        self.seek_to(partitions, Place::Time(timestamp))
+        self.seek_to(partitions, SeekTarget::Time(timestamp))
     }
 
     /// Continues `count` offsets before the end, or at the first record if there are fewer. An
     /// empty list means all assigned partitions.
     pub fn seek_to_tail(&self, partitions: &[TopicPartition], count: i64) -> Result<(), ConsumerError> {
-        self.seek_to(partitions, Place::BeforeEnd(count))
+        self.seek_to(partitions, SeekTarget::BeforeEnd(count))
     }
 
-    fn seek_to(&self, partitions: &[TopicPartition], place: Place) -> Result<(), ConsumerError> {
+    fn seek_to(&self, partitions: &[TopicPartition], place: SeekTarget) -> Result<(), ConsumerError> {
         let all = if partitions.is_empty() { self.assignment() } else { partitions.to_vec() };
-        all.iter().try_for_each(|partition| self.with_partition(partition, |state| state.look_for(partition, Need::Find(place))))
+        all.iter().try_for_each(|partition| self.with_partition(partition, |state| state.clear_position(partition, Prerequisite::Find(place))))
     }
 
     /// Stops returning records of these partitions, which stay assigned.

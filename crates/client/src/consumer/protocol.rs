@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subscription_comes_back_as_it_was_written() {
+    fn subscription_round_trips() {
         let member = Member {
             id: "m".to_owned(),
             topics: vec!["a".to_owned(), "b".to_owned()],

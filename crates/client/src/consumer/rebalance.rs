@@ -16,9 +16,9 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
-use super::state::{Handover, Permission, State, Subscription};
+use super::state::{HookState, RevokePermission, State, Subscription};
 use super::{RebalanceEvent, Shared};
-use crate::group::Woken;
+use crate::group::WakeReason;
 
 impl State {
     pub(super) fn begin_poll(&mut self, has_hook: bool) {
@@ -58,7 +58,7 @@ impl State {
     /// Ends a rebalance with this assignment. The hook is told of it even if no partition is new.
     pub(super) fn end_rebalance(&mut self, assigned: BTreeSet<TopicPartition>) {
         self.assign(assigned);
-        self.rebalance_end = self.has_hook.then_some(Handover::Untold);
+        self.rebalance_end = self.has_hook.then_some(HookState::NotNotified);
     }
 
     /// Returns whether the group's task may assign partitions.
@@ -68,12 +68,12 @@ impl State {
 
     /// Cancels a rebalance that was requested or permitted, before any partition was revoked.
     /// Returns false if that is too late, because the hook was told of it.
-    pub(super) fn call_off(&mut self) -> bool {
-        let is_told = self.assigned().values().any(|assigned| assigned.revoking && assigned.handover == Handover::Untold);
-        if is_told || matches!(self.permission, Permission::Announced(_)) {
+    pub(super) fn cancel_rebalance(&mut self) -> bool {
+        let is_told = self.assigned().values().any(|assigned| assigned.revoking && assigned.handover == HookState::NotNotified);
+        if is_told || matches!(self.permission, RevokePermission::Announced(_)) {
             return false;
         }
-        self.permission = Permission::NotNeeded;
+        self.permission = RevokePermission::NotNeeded;
         for (_, assigned) in self.assigned_with_epochs().0 {
             assigned.revoking = false;
         }
@@ -86,13 +86,13 @@ impl State {
         if self.polls == 0 {
             return false;
         }
-        let Permission::Requested(partitions) = &mut self.permission else { return false };
+        let RevokePermission::Requested(partitions) = &mut self.permission else { return false };
         if self.has_hook && !partitions.is_empty() {
             return false;
         }
         let partitions = std::mem::take(partitions);
         self.stop_reading(&partitions);
-        self.permission = Permission::Granted(self.positions());
+        self.permission = RevokePermission::Granted(self.positions());
         true
     }
 
@@ -102,22 +102,22 @@ impl State {
             return Some(RebalanceEvent::Lost(self.lost.clone()));
         }
         let mut added = Vec::new();
-        for (partition, assigned) in self.assigned_with_epochs().0.filter(|(_, it)| it.handover != Handover::Done && !it.revoking) {
-            assigned.handover = Handover::Begun;
+        for (partition, assigned) in self.assigned_with_epochs().0.filter(|(_, it)| it.handover != HookState::Done && !it.revoking) {
+            assigned.handover = HookState::Begun;
             added.push(partition.clone());
         }
         if !added.is_empty() || self.rebalance_end.is_some() {
-            self.rebalance_end = Some(Handover::Begun);
+            self.rebalance_end = Some(HookState::Begun);
             return Some(RebalanceEvent::Assigned(added));
         }
-        let (Permission::Requested(taken) | Permission::Announced(taken)) = &self.permission else { return None };
+        let (RevokePermission::Requested(taken) | RevokePermission::Announced(taken)) = &self.permission else { return None };
         // The list is empty if the caller has unsubscribed meanwhile.
         let taken: BTreeSet<TopicPartition> = taken.iter().filter(|it| self.assigned().contains_key(it)).cloned().collect_set();
         if taken.is_empty() || !self.is_subscribed() {
             return None;
         }
         self.stop_reading(&taken);
-        self.permission = Permission::Announced(taken.clone());
+        self.permission = RevokePermission::Announced(taken.clone());
         Some(RebalanceEvent::Revoked(taken.into_iter().collect()))
     }
 
@@ -127,19 +127,19 @@ impl State {
             RebalanceEvent::Lost(_) => self.lost.clear(),
             RebalanceEvent::Assigned(partitions) => {
                 // Another rebalance may have ended while the hook ran.
-                self.rebalance_end.take_if(|end| *end == Handover::Begun);
-                self.hand_over(partitions, Handover::Begun, Handover::Done);
+                self.rebalance_end.take_if(|end| *end == HookState::Begun);
+                self.hand_over(partitions, HookState::Begun, HookState::Done);
             }
-            RebalanceEvent::Revoked(partitions) if matches!(self.permission, Permission::Announced(_)) => {
-                self.hand_over(partitions, Handover::Done, Handover::Untold);
-                self.permission = Permission::Granted(self.positions());
+            RebalanceEvent::Revoked(partitions) if matches!(self.permission, RevokePermission::Announced(_)) => {
+                self.hand_over(partitions, HookState::Done, HookState::NotNotified);
+                self.permission = RevokePermission::Granted(self.positions());
             }
             // The partitions were lost while the hook ran. That is its next event.
             RebalanceEvent::Revoked(_) => {}
         }
     }
 
-    fn hand_over(&mut self, partitions: &[TopicPartition], from: Handover, to: Handover) {
+    fn hand_over(&mut self, partitions: &[TopicPartition], from: HookState, to: HookState) {
         for partition in partitions {
             if let Some(assigned) = self.partition_mut(partition).filter(|assigned| assigned.handover == from) {
                 assigned.handover = to;
@@ -158,15 +158,15 @@ impl State {
 
 impl Shared {
     /// Waits until the consumer may join its group, or has to leave it.
-    pub(super) async fn wait_outside(&self) -> Woken {
+    pub(super) async fn wait_to_join(&self) -> WakeReason {
         loop {
             {
                 let mut state = self.state();
                 if std::mem::take(&mut state.must_leave) {
-                    return Woken::Leave;
+                    return WakeReason::Leave;
                 }
                 if state.is_subscribed() && state.has_polled && state.lost.is_empty() {
-                    return Woken::Join;
+                    return WakeReason::Join;
                 }
             }
             self.group_wake.notified().await;
@@ -176,7 +176,7 @@ impl Shared {
     /// Asks for the permission to revoke partitions.
     pub(super) fn request_permission(&self, taken: BTreeSet<TopicPartition>) {
         let mut state = self.state();
-        state.permission = Permission::Requested(taken);
+        state.permission = RevokePermission::Requested(taken);
         state.grant();
         drop(state);
         self.ready.notify_waiters();
@@ -188,14 +188,14 @@ impl Shared {
         {
             let mut state = self.state();
             state.member.generation = -1;
-            state.permission = Permission::NotNeeded;
+            state.permission = RevokePermission::NotNeeded;
             state.rebalance_end = None;
             state.require_poll();
             if state.subscription.is_by_group() {
                 lost.extend(state.assigned().keys().cloned());
                 state.has_lost |= state.polls == 0 && !lost.is_empty();
                 if state.has_hook {
-                    let told = state.assigned().iter().filter(|(_, assigned)| assigned.handover != Handover::Untold);
+                    let told = state.assigned().iter().filter(|(_, assigned)| assigned.handover != HookState::NotNotified);
                     let told: Vec<TopicPartition> = told.map(|(partition, _)| partition.clone()).collect();
                     state.lost.extend(told);
                 }
@@ -218,34 +218,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rebalance_that_the_hook_was_told_of_is_not_called_off() {
+    fn rebalance_cannot_be_cancelled_after_hook_was_called() {
         let partition = TopicPartition::new("t", 0);
         let mut state = State::default();
         state.subscription = Subscription::Topics(BTreeSet::from(["t".to_owned()]));
         state.assign([partition.clone()]);
         state.begin_poll(true);
-        state.permission = Permission::Requested(BTreeSet::from([partition.clone()]));
+        state.permission = RevokePermission::Requested(BTreeSet::from([partition.clone()]));
         assert!(!state.grant(), "the hook comes first");
         let event = state.next_for_hook().expect("a change");
         assert_eq!(event, RebalanceEvent::Revoked(vec![partition]));
-        assert!(!state.call_off());
+        assert!(!state.cancel_rebalance());
         state.hook_succeeded(&event);
-        assert!(!state.call_off());
-        assert!(matches!(state.permission, Permission::Granted(_)));
+        assert!(!state.cancel_rebalance());
+        assert!(matches!(state.permission, RevokePermission::Granted(_)));
         assert_eq!(state.next_for_hook(), None);
     }
 
     #[test]
-    fn a_rebalance_that_is_called_off_after_it_was_granted_leaves_the_partitions_as_they_were() {
+    fn cancelling_a_granted_rebalance_keeps_the_partitions() {
         let partition = TopicPartition::new("t", 0);
         let mut state = State::default();
         state.begin_poll(false);
         state.assign([partition.clone()]);
         state.seek(&partition, 7, None);
-        state.permission = Permission::Requested(BTreeSet::from([partition.clone()]));
+        state.permission = RevokePermission::Requested(BTreeSet::from([partition.clone()]));
         assert!(state.grant());
         assert!(!state.assigned()[&partition].is_due(Instant::now()));
-        assert!(state.call_off());
+        assert!(state.cancel_rebalance());
         assert!(state.assigned()[&partition].is_due(Instant::now()));
         state.assign([partition.clone()]);
         assert_eq!(state.assigned()[&partition].offset, 7);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
-struct Seen {
+struct SeenEpoch {
     epoch: i32,
     /// Zero if it was unknown, until the epoch is compared with metadata.
     topic_id: Uuid,
@@ -16,14 +16,14 @@ struct Seen {
 }
 
 #[derive(Default)]
-pub(super) struct SeenEpochs(BTreeMap<TopicPartition, Seen>);
+pub(super) struct SeenEpochs(BTreeMap<TopicPartition, SeenEpoch>);
 
 impl SeenEpochs {
     pub(super) fn note(&mut self, partition: &TopicPartition, topic_id: Uuid, epoch: Option<i32>) {
         if let Some(epoch) = epoch
             && self.0.get(partition).is_none_or(|seen| seen.epoch < epoch)
         {
-            self.0.insert(partition.clone(), Seen { epoch, topic_id, has_warned: false });
+            self.0.insert(partition.clone(), SeenEpoch { epoch, topic_id, has_warned: false });
         }
     }
 
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_epoch_of_a_deleted_topic_does_not_hold_up_its_successor() {
+    fn epoch_of_deleted_topic_does_not_block_recreated_topic() {
         let (partition, mut epochs) = (TopicPartition::new("t", 0), SeenEpochs::default());
         epochs.note(&partition, Uuid::ZERO, Some(5));
         epochs.note(&partition, Uuid::ZERO, Some(2));

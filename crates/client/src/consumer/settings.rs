@@ -8,8 +8,8 @@ use ottla_wire::common::clock::Clock;
 
 use super::ConsumerError;
 use super::assignors::Assignor;
-use super::fetched::Reading;
-use super::places::Place;
+use super::fetched::ReadOptions;
+use super::seek_target::SeekTarget;
 use crate::admin::IsolationLevel;
 use crate::cluster::AutoCreate;
 use crate::config::{ClientConfig, ConfigError};
@@ -41,14 +41,14 @@ impl OffsetReset {
     }
 
     /// Returns the seek target at the current time; `None` if automatic resets are disabled.
-    pub(super) fn place(self, clock: &dyn Clock) -> Option<Place> {
+    pub(super) fn place(self, clock: &dyn Clock) -> Option<SeekTarget> {
         match self {
-            OffsetReset::Earliest => Some(Place::Beginning),
-            OffsetReset::Latest => Some(Place::End),
+            OffsetReset::Earliest => Some(SeekTarget::Beginning),
+            OffsetReset::Latest => Some(SeekTarget::End),
             OffsetReset::None => None,
             OffsetReset::ByDuration(duration) => {
                 let millis = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
-                Some(Place::Time(clock.now_ms().saturating_sub(millis).max(0)))
+                Some(SeekTarget::Time(clock.now_ms().saturating_sub(millis).max(0)))
             }
         }
     }
@@ -66,7 +66,7 @@ pub(super) struct Settings {
     pub(super) exclude_internal_topics: bool,
     /// `None` disables automatic commits.
     pub(super) auto_commit_interval: Option<Duration>,
-    pub(super) reading: Reading,
+    pub(super) reading: ReadOptions,
     pub(super) fetch_max_bytes: i32,
     pub(super) fetch_max_wait: Duration,
     pub(super) fetch_min_bytes: i32,
@@ -78,7 +78,7 @@ pub(super) struct Settings {
     pub(super) metadata_max_age: Duration,
     pub(super) assignors: Vec<Assignor>,
     /// Whether the caller takes whole responses of the partitions that it chooses.
-    pub(super) is_taken_by_partition: bool,
+    pub(super) polls_by_partition: bool,
 }
 
 impl Settings {
@@ -123,7 +123,7 @@ impl Settings {
             auto_offset_reset: OffsetReset::parse(config.string("auto.offset.reset").unwrap_or("latest"))?,
             auto_create: if config.boolean("allow.auto.create.topics") { AutoCreate::Allowed } else { AutoCreate::Never },
             exclude_internal_topics: config.boolean("exclude.internal.topics"),
-            reading: Reading {
+            reading: ReadOptions {
                 isolation_level: match config.string("isolation.level") {
                     Some("read_committed") => IsolationLevel::ReadCommitted,
                     _ => IsolationLevel::ReadUncommitted,
@@ -140,7 +140,7 @@ impl Settings {
             heartbeat_interval,
             metadata_max_age: config.millis("metadata.max.age.ms"),
             assignors,
-            is_taken_by_partition: false,
+            polls_by_partition: false,
         })
     }
 }

@@ -16,14 +16,14 @@ use ottla_wire::protocol::batch::BatchError;
 use tokio::time::Instant;
 
 use super::commits::{Position, Positions};
-use super::fetched::{Fetched, Visit};
-use super::places::Place;
+use super::fetched::{CompletedFetch, Visit};
+use super::seek_target::SeekTarget;
 use super::seen_epochs::SeenEpochs;
 use super::{ConsumerError, ConsumerRecord, OffsetAndMetadata};
 use crate::metadata::Metadata;
 
 /// The maximum number of buffered responses per partition: the one being read, and the next.
-pub(super) const MAX_WAITING: u32 = 2;
+pub(super) const MAX_BUFFERED: u32 = 2;
 
 /// How the partitions to read are chosen.
 #[derive(Clone, Debug, Default)]
@@ -56,13 +56,13 @@ impl Subscription {
 
 /// What a partition needs before it can be fetched.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Need {
+pub(super) enum Prerequisite {
     /// The group's committed offset, or the result of `auto.offset.reset` if there is none.
     Committed,
     /// The offset that `auto.offset.reset` gives.
     Policy,
     /// The offset of this seek target.
-    Find(Place),
+    Find(SeekTarget),
     /// A log truncation check after a leader change (KIP-320).
     Validation,
     Nothing,
@@ -70,9 +70,9 @@ pub(super) enum Need {
 
 /// What the caller's rebalance hook knows about a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Handover {
+pub(super) enum HookState {
     /// The hook has not been notified of the assignment, or has handled the revocation.
-    Untold,
+    NotNotified,
     /// The hook was called for the assignment and has not succeeded yet.
     Begun,
     /// The partition may be read. Without a hook this is so from the start.
@@ -80,9 +80,9 @@ pub(super) enum Handover {
 }
 
 #[derive(Debug)]
-pub(super) struct Assigned {
+pub(super) struct PartitionState {
     pub(super) serial: u64,
-    pub(super) need: Need,
+    pub(super) need: Prerequisite,
     /// The offset of the next record for the caller, and the leader epoch of the record before it.
     pub(super) offset: i64,
     pub(super) offset_epoch: Option<i32>,
@@ -96,7 +96,7 @@ pub(super) struct Assigned {
     pub(super) paused: bool,
     /// Set during revocation, when the partition is neither fetched nor returned by polls.
     pub(super) revoking: bool,
-    pub(super) handover: Handover,
+    pub(super) handover: HookState,
     /// Whether a caller has asked for the position, which is otherwise only looked up for reading.
     pub(super) position_wanted: bool,
     /// Whether a request about its position is in flight.
@@ -113,11 +113,11 @@ pub(super) struct Assigned {
     pub(super) read_replica: Option<(i32, Instant)>,
 }
 
-impl Assigned {
-    fn new(serial: u64) -> Assigned {
-        Assigned {
+impl PartitionState {
+    fn new(serial: u64) -> PartitionState {
+        PartitionState {
             serial,
-            need: Need::Committed,
+            need: Prerequisite::Committed,
             offset: -1,
             offset_epoch: None,
             fetch_offset: -1,
@@ -126,7 +126,7 @@ impl Assigned {
             waiting: 0,
             paused: false,
             revoking: false,
-            handover: Handover::Done,
+            handover: HookState::Done,
             position_wanted: false,
             asked: false,
             retry_at: None,
@@ -140,7 +140,7 @@ impl Assigned {
     }
 
     pub(super) fn position(&self) -> Option<OffsetAndMetadata> {
-        let known = matches!(self.need, Need::Nothing | Need::Validation);
+        let known = matches!(self.need, Prerequisite::Nothing | Prerequisite::Validation);
         known.then(|| OffsetAndMetadata { offset: self.offset, leader_epoch: self.offset_epoch, metadata: String::new() })
     }
 
@@ -159,7 +159,7 @@ impl Assigned {
 
     /// Returns whether no rebalance keeps the partition from being fetched.
     pub(super) fn is_readable(&self) -> bool {
-        !self.revoking && self.handover == Handover::Done
+        !self.revoking && self.handover == HookState::Done
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {
@@ -182,7 +182,7 @@ impl Assigned {
 /// Whether the group's task may continue with a rebalance. It may only do that during a poll,
 /// because only then has the caller processed all records that it got.
 #[derive(Debug, Default)]
-pub(super) enum Permission {
+pub(super) enum RevokePermission {
     #[default]
     NotNeeded,
     /// The task waits for permission to revoke these partitions.
@@ -211,9 +211,9 @@ impl Default for Member {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) subscription: Subscription,
-    assigned: BTreeMap<TopicPartition, Assigned>,
+    assigned: BTreeMap<TopicPartition, PartitionState>,
     next_serial: u64,
-    waiting: VecDeque<Fetched>,
+    waiting: VecDeque<CompletedFetch>,
     pub(super) errors: VecDeque<ConsumerError>,
     pub(super) polls: u32,
     pub(super) last_poll: Option<Instant>,
@@ -221,15 +221,15 @@ pub(super) struct State {
     pub(super) has_hook: bool,
     /// The partitions whose loss the hook has yet to handle.
     pub(super) lost: Vec<TopicPartition>,
-    /// The hook's progress on the last rebalance's `Assigned` event; `None` if none is pending.
-    pub(super) rebalance_end: Option<Handover>,
+    /// The hook's progress on the last rebalance's `PartitionState` event; `None` if none is pending.
+    pub(super) rebalance_end: Option<HookState>,
     /// Whether a poll has run since the member lost its partitions or failed to join.
     pub(super) has_polled: bool,
     /// Whether partitions were lost since the last poll.
     pub(super) has_lost: bool,
     /// Whether the caller has ended a subscription, and the group's task has yet to leave.
     pub(super) must_leave: bool,
-    pub(super) permission: Permission,
+    pub(super) permission: RevokePermission,
     pub(super) member: Member,
     /// The identity in the last completed generation. It is kept after fencing, so that the
     /// coordinator rejects the member's commits; it would accept those without a generation.
@@ -245,20 +245,20 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn assigned(&self) -> &BTreeMap<TopicPartition, Assigned> {
+    pub(super) fn assigned(&self) -> &BTreeMap<TopicPartition, PartitionState> {
         &self.assigned
     }
 
-    pub(super) fn assigned_with_epochs(&mut self) -> (impl Iterator<Item = (&TopicPartition, &mut Assigned)>, &mut SeenEpochs) {
+    pub(super) fn assigned_with_epochs(&mut self) -> (impl Iterator<Item = (&TopicPartition, &mut PartitionState)>, &mut SeenEpochs) {
         (self.assigned.iter_mut(), &mut self.seen_epochs)
     }
 
-    pub(super) fn partition_mut(&mut self, partition: &TopicPartition) -> Option<&mut Assigned> {
+    pub(super) fn partition_mut(&mut self, partition: &TopicPartition) -> Option<&mut PartitionState> {
         self.assigned.get_mut(partition)
     }
 
     /// Returns the partition, if a request with this `serial` still applies to it.
-    pub(super) fn current(&mut self, partition: &TopicPartition, serial: u64) -> Option<&mut Assigned> {
+    pub(super) fn current(&mut self, partition: &TopicPartition, serial: u64) -> Option<&mut PartitionState> {
         self.assigned.get_mut(partition).filter(|assigned| assigned.serial == serial)
     }
 
@@ -278,11 +278,11 @@ impl State {
     /// Replaces the assignment. Partitions that stay keep their positions.
     pub(super) fn assign(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) {
         let mut next = BTreeMap::new();
-        let handover = if self.has_hook && self.subscription.is_by_group() { Handover::Untold } else { Handover::Done };
+        let handover = if self.has_hook && self.subscription.is_by_group() { HookState::NotNotified } else { HookState::Done };
         for partition in partitions {
             let assigned = match self.assigned.remove(&partition) {
                 Some(assigned) if !assigned.revoking => assigned,
-                _ => Assigned { handover, ..Assigned::new(self.serial()) },
+                _ => PartitionState { handover, ..PartitionState::new(self.serial()) },
             };
             next.insert(partition, assigned);
         }
@@ -297,7 +297,7 @@ impl State {
     /// Adds one partition to the assignment, discarding any previous state.
     pub(super) fn add(&mut self, partition: TopicPartition) {
         self.seen_epochs.forget(&partition);
-        let assigned = Assigned::new(self.serial());
+        let assigned = PartitionState::new(self.serial());
         self.assigned.insert(partition, assigned);
     }
 
@@ -308,7 +308,7 @@ impl State {
     }
 
     /// Returns a partition's oldest response, and moves the position past it.
-    pub(super) fn take_whole(&mut self, partition: &TopicPartition) -> Option<Fetched> {
+    pub(super) fn take_whole(&mut self, partition: &TopicPartition) -> Option<CompletedFetch> {
         let assigned = self.assigned.get_mut(partition).filter(|assigned| assigned.waiting > 0)?;
         let at = self.waiting.iter().position(|fetched| fetched.serial == assigned.serial)?;
         let fetched = self.waiting.remove(at)?;
@@ -323,7 +323,7 @@ impl State {
     ///
     /// Another id alone does not prove this, because a broker that is cut off from the controller
     /// may name a former one. So the position stays for as long as its leader serves it.
-    pub(super) fn of_replaced_topics(&mut self, metadata: &Metadata) -> Vec<TopicPartition> {
+    pub(super) fn recreated_partitions(&mut self, metadata: &Metadata) -> Vec<TopicPartition> {
         let mut replaced = Vec::new();
         for (partition, assigned) in &mut self.assigned {
             let id = metadata.topic(&partition.topic).map(|topic| topic.id).filter(|id| !id.is_zero() && *id != assigned.topic_id);
@@ -346,20 +346,20 @@ impl State {
 
     /// Sets a partition's position. Returns false if the partition is not assigned.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64, epoch: Option<i32>) -> bool {
-        let is_assigned = self.restart(partition, Need::Nothing, offset, epoch);
+        let is_assigned = self.restart(partition, Prerequisite::Nothing, offset, epoch);
         self.seen_epochs.note(partition, Uuid::ZERO, epoch.filter(|_| is_assigned));
         is_assigned
     }
 
     /// Clears a partition's position until `need` is met. Returns false if it is not assigned.
-    pub(super) fn look_for(&mut self, partition: &TopicPartition, need: Need) -> bool {
+    pub(super) fn clear_position(&mut self, partition: &TopicPartition, need: Prerequisite) -> bool {
         self.restart(partition, need, -1, None)
     }
 
-    fn restart(&mut self, partition: &TopicPartition, need: Need, offset: i64, epoch: Option<i32>) -> bool {
+    fn restart(&mut self, partition: &TopicPartition, need: Prerequisite, offset: i64, epoch: Option<i32>) -> bool {
         let serial = self.serial();
         let Some(assigned) = self.assigned.get_mut(partition) else { return false };
-        *assigned = Assigned {
+        *assigned = PartitionState {
             need,
             offset,
             offset_epoch: epoch,
@@ -370,7 +370,7 @@ impl State {
             position_wanted: assigned.position_wanted,
             high_watermark: assigned.high_watermark,
             log_start_offset: assigned.log_start_offset,
-            ..Assigned::new(serial)
+            ..PartitionState::new(serial)
         };
         self.drop_stale();
         true
@@ -384,7 +384,7 @@ impl State {
                 ConsumerError::NoOffsetForPartition(partitions) => partitions,
                 error => return Some(error),
             };
-            partitions.retain(|partition| self.assigned.get(partition).is_some_and(|assigned| assigned.need == Need::Policy));
+            partitions.retain(|partition| self.assigned.get(partition).is_some_and(|assigned| assigned.need == Prerequisite::Policy));
             if !partitions.is_empty() {
                 return Some(ConsumerError::NoOffsetForPartition(partitions));
             }
@@ -392,7 +392,7 @@ impl State {
     }
 
     /// Stores the response for one partition.
-    pub(super) fn push(&mut self, fetched: Fetched) {
+    pub(super) fn push(&mut self, fetched: CompletedFetch) {
         let Some(end) = fetched.end() else { return };
         if let Some(assigned) = self.current(&fetched.partition, fetched.serial) {
             assigned.fetch_offset = end.max(assigned.fetch_offset);
@@ -425,7 +425,7 @@ impl State {
     fn take_each(
         &mut self,
         enough: usize,
-        mut step: impl FnMut(&mut Fetched) -> Result<Option<usize>, BatchError>,
+        mut step: impl FnMut(&mut CompletedFetch) -> Result<Option<usize>, BatchError>,
     ) -> Result<usize, ConsumerError> {
         if let Some(error) = self.next_error() {
             return Err(error);
@@ -437,7 +437,7 @@ impl State {
             && let Some(mut fetched) = self.waiting.pop_front()
         {
             let Some(assigned) = self.assigned.get_mut(&fetched.partition).filter(|it| it.serial == fetched.serial) else { continue };
-            if assigned.paused || assigned.revoking || put_aside.iter().any(|other: &Fetched| other.partition == fetched.partition) {
+            if assigned.paused || assigned.revoking || put_aside.iter().any(|other: &CompletedFetch| other.partition == fetched.partition) {
                 put_aside.push_back(fetched);
                 continue;
             }

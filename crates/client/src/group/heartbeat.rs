@@ -16,14 +16,14 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Woken, connection};
+use super::{WakeReason, connection};
 use crate::cluster::{Cluster, CoordinatorKind};
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
 use crate::retry::Recovery;
 
 /// The time limit for leaving the group.
-const LEAVE_WITHIN: Duration = Duration::from_secs(5);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One kind of member, with its own heartbeat request.
 #[allow(async_fn_in_trait, reason = "each member is spawned as its own type")]
@@ -34,14 +34,14 @@ pub trait HeartbeatProtocol {
 
     /// Whether [`HeartbeatProtocol::turn`] is called while a heartbeat is in flight.
     const WORKS_DURING_HEARTBEAT: bool;
-    /// Whether a fenced member rejoins without calling [`HeartbeatProtocol::wait_outside`].
+    /// Whether a fenced member rejoins without calling [`HeartbeatProtocol::wait_to_join`].
     const REJOINS_AT_ONCE: bool;
 
     /// Waits until the member may join, or has to leave.
-    async fn wait_outside(&mut self) -> Woken;
+    async fn wait_to_join(&mut self) -> WakeReason;
 
     /// Runs one iteration of the member's own work, and returns whether it stays in the group.
-    fn turn(&mut self) -> Turn<Self::Subscription>;
+    fn turn(&mut self) -> MemberAction<Self::Subscription>;
 
     /// Returns when the next iteration is due, if the member needs a timer.
     fn next_turn(&self, now: Instant) -> Option<Instant>;
@@ -52,10 +52,10 @@ pub trait HeartbeatProtocol {
     /// Returns the next heartbeat, and counts it as sent.
     fn heartbeat(&mut self, subscription: Self::Subscription) -> Self::Request;
 
-    fn farewell(&self) -> Self::Request;
+    fn final_request(&self) -> Self::Request;
 
     /// Handles the response to a heartbeat. [`refused`] knows the common error codes.
-    fn answered(&mut self, response: Self::Response) -> Heard;
+    fn answered(&mut self, response: Self::Response) -> HeartbeatOutcome;
 
     /// Notes that a heartbeat got no response, and returns the error as the user should see it.
     fn unanswered(&mut self, error: ClientError) -> ClientError;
@@ -77,17 +77,17 @@ pub trait HeartbeatProtocol {
 }
 
 /// The result of one iteration of a member's work.
-pub enum Turn<S> {
-    /// Stay in the group. With `has_news`, send the next heartbeat immediately.
-    Stay { subscription: S, has_news: bool },
-    /// Send nothing until [`HeartbeatProtocol::wait_outside`] returns.
+pub enum MemberAction<S> {
+    /// Stay in the group. With `has_changes`, send the next heartbeat immediately.
+    Stay { subscription: S, has_changes: bool },
+    /// Send nothing until [`HeartbeatProtocol::wait_to_join`] returns.
     Wait,
     /// Leave the group, and then wait.
     Leave,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum HeartbeatOutcome {
     /// The next heartbeat is due after this time.
     Fine(Duration),
     /// The group has given this member's assignment to others; it may join again.
@@ -95,12 +95,12 @@ pub enum Heard {
     FindCoordinator,
     Retry,
     /// The user should see the error, and the member continues.
-    Trouble(ClientError),
+    Nonfatal(ClientError),
     Fatal(ClientError),
 }
 
 /// What the loop does after the member has dropped out.
-enum Next {
+enum NextStep {
     Wait,
     /// Stop, because the group has rejected this member permanently.
     End,
@@ -127,13 +127,13 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
     /// Joins, heartbeats and rejoins. Returns after a fatal error.
     pub async fn work(&mut self) {
         loop {
-            while self.protocol.wait_outside().await == Woken::Leave {
+            while self.protocol.wait_to_join().await == WakeReason::Leave {
                 self.leave_and_lose().await;
             }
             self.next_beat = Instant::now();
             match self.stay().await {
-                Next::Wait => {}
-                Next::End => return,
+                NextStep::Wait => {}
+                NextStep::End => return,
             }
         }
     }
@@ -143,8 +143,8 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
         if !std::mem::take(&mut self.known) {
             return;
         }
-        let sent = send(self.cluster.clone(), self.group_id.clone(), self.protocol.farewell());
-        match timeout(LEAVE_WITHIN, sent).await {
+        let sent = send(self.cluster.clone(), self.group_id.clone(), self.protocol.final_request());
+        match timeout(LEAVE_TIMEOUT, sent).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => P::debug("leaving the group failed", Some(&error)),
             Err(_) => P::debug("leaving the group took too long", None),
@@ -159,18 +159,18 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
     }
 
     /// Joins, and stays a member until there is a reason to leave.
-    async fn stay(&mut self) -> Next {
+    async fn stay(&mut self) -> NextStep {
         loop {
-            let (subscription, has_news) = match self.protocol.turn() {
-                Turn::Stay { subscription, has_news } => (subscription, has_news),
-                Turn::Wait => return Next::Wait,
-                Turn::Leave => {
+            let (subscription, has_changes) = match self.protocol.turn() {
+                MemberAction::Stay { subscription, has_changes } => (subscription, has_changes),
+                MemberAction::Wait => return NextStep::Wait,
+                MemberAction::Leave => {
                     self.leave_and_lose().await;
-                    return Next::Wait;
+                    return NextStep::Wait;
                 }
             };
             let now = Instant::now();
-            if self.in_flight.is_empty() && (self.next_beat <= now || (self.failures == 0 && has_news)) {
+            if self.in_flight.is_empty() && (self.next_beat <= now || (self.failures == 0 && has_changes)) {
                 let request = self.protocol.heartbeat(subscription);
                 self.known = true;
                 let sent = send(self.cluster.clone(), self.group_id.clone(), request);
@@ -200,41 +200,41 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
     }
 
     /// Handles the outcome of a heartbeat. Returns `None` if the member goes on with the next one.
-    fn heard(&mut self, answer: Result<P::Response, ClientError>) -> Option<Next> {
+    fn heard(&mut self, answer: Result<P::Response, ClientError>) -> Option<NextStep> {
         let heard = match answer {
             Ok(response) => self.protocol.answered(response),
             Err(error) => {
                 let error = self.protocol.unanswered(error);
                 match error.recovery() {
-                    Recovery::Fatal => Heard::Fatal(error),
-                    Recovery::Retry => Heard::Retry,
+                    Recovery::Fatal => HeartbeatOutcome::Fatal(error),
+                    Recovery::Retry => HeartbeatOutcome::Retry,
                     Recovery::RefreshMetadata | Recovery::FindCoordinator => {
                         P::debug("a heartbeat failed", Some(&error));
-                        Heard::FindCoordinator
+                        HeartbeatOutcome::FindCoordinator
                     }
                 }
             }
         };
         match heard {
-            Heard::Fine(interval) => {
+            HeartbeatOutcome::Fine(interval) => {
                 self.failures = 0;
                 self.next_beat = Instant::now() + interval;
                 return None;
             }
-            Heard::Fenced => {
+            HeartbeatOutcome::Fenced => {
                 self.protocol.on_fenced();
                 self.failures = 0;
                 self.next_beat = Instant::now();
-                return if P::REJOINS_AT_ONCE { None } else { Some(Next::Wait) };
+                return if P::REJOINS_AT_ONCE { None } else { Some(NextStep::Wait) };
             }
-            Heard::Fatal(error) => {
+            HeartbeatOutcome::Fatal(error) => {
                 self.known = false;
                 self.protocol.on_fatal(error);
-                return Some(Next::End);
+                return Some(NextStep::End);
             }
-            Heard::FindCoordinator => self.cluster.forget_coordinator(CoordinatorKind::Group, &self.group_id),
-            Heard::Trouble(error) => self.protocol.on_error(error),
-            Heard::Retry => {}
+            HeartbeatOutcome::FindCoordinator => self.cluster.forget_coordinator(CoordinatorKind::Group, &self.group_id),
+            HeartbeatOutcome::Nonfatal(error) => self.protocol.on_error(error),
+            HeartbeatOutcome::Retry => {}
         }
         self.next_beat = Instant::now() + self.cluster.backoff().pause(self.failures);
         self.failures = self.failures.saturating_add(1);
@@ -249,17 +249,17 @@ async fn send<R: Request>(cluster: Cluster, group_id: String, request: R) -> Res
 
 /// Returns what to do after a coordinator refused a heartbeat. `not_supported` is the message for a
 /// cluster that does not serve the group's protocol.
-pub fn refused(code: ErrorCode, message: Option<String>, group_id: &str, not_supported: &str) -> Heard {
+pub fn refused(code: ErrorCode, message: Option<String>, group_id: &str, not_supported: &str) -> HeartbeatOutcome {
     match code {
-        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => Heard::FindCoordinator,
-        ErrorCode::CoordinatorLoadInProgress => Heard::Retry,
-        ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => Heard::Fenced,
+        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => HeartbeatOutcome::FindCoordinator,
+        ErrorCode::CoordinatorLoadInProgress => HeartbeatOutcome::Retry,
+        ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => HeartbeatOutcome::Fenced,
         // Not fatal, because access may be granted at any time.
-        ErrorCode::TopicAuthorizationFailed => Heard::Trouble(ApiError::new(code, message).into()),
-        ErrorCode::UnsupportedVersion => Heard::Fatal(ApiError::new(code, Some(not_supported.to_owned())).into()),
+        ErrorCode::TopicAuthorizationFailed => HeartbeatOutcome::Nonfatal(ApiError::new(code, message).into()),
+        ErrorCode::UnsupportedVersion => HeartbeatOutcome::Fatal(ApiError::new(code, Some(not_supported.to_owned())).into()),
         ErrorCode::GroupAuthorizationFailed => {
-            Heard::Fatal(ApiError::new(code, Some(format!("Not authorized to access group: {group_id}"))).into())
+            HeartbeatOutcome::Fatal(ApiError::new(code, Some(format!("Not authorized to access group: {group_id}"))).into())
         }
-        code => Heard::Fatal(ApiError::new(code, message).into()),
+        code => HeartbeatOutcome::Fatal(ApiError::new(code, message).into()),
     }
 }

@@ -16,7 +16,7 @@ use crate::pool::Use;
 
 /// What a member must do after waiting to join.
 #[derive(PartialEq, Eq)]
-pub enum Woken {
+pub enum WakeReason {
     Join,
     Leave,
 }

@@ -32,7 +32,7 @@ use crate::metadata::{Metadata, TopicMetadata};
 use crate::retry::Backoff;
 
 #[derive(Clone, Debug)]
-pub(super) struct Gathering {
+pub(super) struct BatchConfig {
     pub(super) batch_size: usize,
     pub(super) linger: Duration,
     pub(super) compression: Compression,
@@ -50,7 +50,7 @@ pub(super) struct Gathering {
 }
 
 /// The result of [`Accumulator::append`].
-pub(super) enum Appended {
+pub(super) enum AppendResult {
     Done {
         delivery: Delivery,
         wake_sender: bool,
@@ -91,7 +91,7 @@ impl Topic {
 
 /// The batches that could be sent now.
 #[derive(Default)]
-pub(super) struct Ready {
+pub(super) struct ReadyBatches {
     /// The brokers for which a batch is due, each with its partitions that have batches.
     pub(super) brokers: BTreeMap<i32, Vec<TopicPartition>>,
     /// Topics with batches for partitions without a leader.
@@ -101,7 +101,7 @@ pub(super) struct Ready {
 }
 
 /// The parameters of [`Accumulator::drain`].
-pub(super) struct Terms<'a> {
+pub(super) struct DrainParams<'a> {
     pub(super) metadata: &'a Metadata,
     /// The size limit of a request in bytes; a single batch may be larger.
     pub(super) max_size: usize,
@@ -111,7 +111,7 @@ pub(super) struct Terms<'a> {
 }
 
 pub(super) struct Accumulator {
-    gathering: Gathering,
+    batching: BatchConfig,
     /// A producer has few topics, for which comparing names is cheaper than hashing them.
     topics: BTreeMap<String, Topic>,
     incomplete: BTreeMap<u64, Arc<BatchResult>>,
@@ -148,9 +148,9 @@ fn varint_len(value: usize) -> usize {
 }
 
 impl Accumulator {
-    pub(super) fn new(gathering: Gathering, transactions: Option<Transactions>, random: Random) -> Accumulator {
+    pub(super) fn new(batching: BatchConfig, transactions: Option<Transactions>, random: Random) -> Accumulator {
         Accumulator {
-            gathering,
+            batching,
             topics: BTreeMap::new(),
             incomplete: BTreeMap::new(),
             reporting: Vec::new(),
@@ -188,20 +188,20 @@ impl Accumulator {
     }
 
     /// Updates the metadata of all topics in use.
-    pub(super) fn learn_all(&mut self, metadata: &Metadata) {
+    pub(super) fn update_topics(&mut self, metadata: &Metadata) {
         for (name, topic) in &mut self.topics {
-            if let Some(news) = metadata.topic(name).filter(|_| topic.is_known())
-                && !Arc::ptr_eq(news, &topic.metadata)
+            if let Some(update) = metadata.topic(name).filter(|_| topic.is_known())
+                && !Arc::ptr_eq(update, &topic.metadata)
             {
-                topic.metadata = Arc::clone(news);
+                topic.metadata = Arc::clone(update);
             }
         }
-        self.learn_racks(metadata);
+        self.update_racks(metadata);
     }
 
     /// Notes which leaders are in the producer's rack.
-    pub(super) fn learn_racks(&mut self, metadata: &Metadata) {
-        let Some(rack) = &self.gathering.rack else { return };
+    pub(super) fn update_racks(&mut self, metadata: &Metadata) {
+        let Some(rack) = &self.batching.rack else { return };
         for topic in self.topics.values_mut() {
             topic.sticky.prefer_rack(rack, &topic.metadata, metadata);
         }
@@ -237,8 +237,8 @@ impl Accumulator {
     }
 
     /// Returns the next partition if the round-robin partitioner is configured.
-    pub(super) fn in_turn(&mut self, topic: &str) -> Option<i32> {
-        let topic = self.topics.get_mut(topic).filter(|topic| self.gathering.round_robin && !topic.metadata.partitions.is_empty())?;
+    pub(super) fn next_round_robin(&mut self, topic: &str) -> Option<i32> {
+        let topic = self.topics.get_mut(topic).filter(|topic| self.batching.round_robin && !topic.metadata.partitions.is_empty())?;
         Some(topic.round_robin.partition(&topic.metadata))
     }
 
@@ -250,26 +250,26 @@ impl Accumulator {
         clock: &dyn Clock,
         memory: &mut Option<OwnedSemaphorePermit>,
         callback: &mut Option<Callback>,
-    ) -> Appended {
+    ) -> AppendResult {
         if let Some(error) = &self.fatal {
-            return Appended::Refused(error.clone());
+            return AppendResult::Refused(error.clone());
         }
         if self.closed {
-            return Appended::Refused(ClientError::Closed("producer"));
+            return AppendResult::Refused(ClientError::Closed("producer"));
         }
         if let Some(transactions) = &mut self.transactions
             && let Err(error) = transactions.check_send()
         {
-            return Appended::Refused(error);
+            return AppendResult::Refused(error);
         }
-        let batch_size = self.gathering.batch_size;
-        let Some(topic) = self.topics.get_mut(record.topic) else { return Appended::NeedsMetadata };
+        let batch_size = self.batching.batch_size;
+        let Some(topic) = self.topics.get_mut(record.topic) else { return AppendResult::NeedsMetadata };
         let count = topic.metadata.partitions.len();
         let (mut partition, sticky) = match (record.partition, record.key) {
             (Some(partition), _) if usize::try_from(partition).is_ok_and(|partition| partition < count) => (partition, false),
-            (Some(_), _) => return Appended::NeedsMetadata,
-            _ if count == 0 => return Appended::NeedsMetadata,
-            (None, Some(key)) if !self.gathering.ignore_keys => (partition_for_key(key, count), false),
+            (Some(_), _) => return AppendResult::NeedsMetadata,
+            _ if count == 0 => return AppendResult::NeedsMetadata,
+            (None, Some(key)) if !self.batching.ignore_keys => (partition_for_key(key, count), false),
             _ => (topic.sticky.current(&topic.metadata, &mut self.random), true),
         };
         if sticky && topic.queues.get(&partition).is_none_or(|queue| queue.batches.back().is_none_or(|batch| batch.is_full(batch_size))) {
@@ -296,10 +296,10 @@ impl Accumulator {
         };
         if !fits {
             let Some(permit) = memory.take() else {
-                return Appended::NeedsMemory(batch_size.max(largest_batch_of(record)));
+                return AppendResult::NeedsMemory(batch_size.max(largest_batch_of(record)));
             };
-            let builder = BatchBuilder::new(self.gathering.compression)
-                .compression_level(self.gathering.compression_level)
+            let builder = BatchBuilder::new(self.batching.compression)
+                .compression_level(self.batching.compression_level)
                 .estimated_compression_ratio(topic.ratio.estimate())
                 .reserve(queue.filled_bytes)
                 .transactional(self.transactions.is_some());
@@ -317,11 +317,11 @@ impl Accumulator {
             queue.results.push(batch.id);
             queue.batches.push_back(batch);
         }
-        let Some(batch) = queue.batches.back_mut() else { return Appended::NeedsMetadata };
-        let Some(builder) = batch.builder() else { return Appended::NeedsMetadata };
+        let Some(batch) = queue.batches.back_mut() else { return AppendResult::NeedsMetadata };
+        let Some(builder) = batch.builder() else { return AppendResult::NeedsMetadata };
         let before = builder.estimated_size_bytes();
         if let Err(error) = builder.append(timestamp, record.key, record.value, record.headers) {
-            return Appended::Refused(super::unwritable(&error));
+            return AppendResult::Refused(super::unwritable(&error));
         }
         let appended = builder.estimated_size_bytes() - before;
         let index = batch.record_count as u32;
@@ -335,17 +335,17 @@ impl Accumulator {
         if sticky {
             topic.sticky.produced(appended, batch_size, full);
         }
-        Appended::Done { delivery, wake_sender }
+        AppendResult::Done { delivery, wake_sender }
     }
 
     /// Returns the batches that can be sent according to `metadata`. `memory_is_short` means that
     /// senders wait for free memory.
-    pub(super) fn ready(&mut self, metadata: &Metadata, now: Instant, memory_is_short: bool, backoff: &Backoff) -> Ready {
-        let mut ready = Ready::default();
+    pub(super) fn ready(&mut self, metadata: &Metadata, now: Instant, memory_is_short: bool, backoff: &Backoff) -> ReadyBatches {
+        let mut ready = ReadyBatches::default();
         let mut with_batches: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         let mut sendable = BTreeSet::new();
         let completing = self.transactions.as_ref().is_some_and(Transactions::is_completing);
-        let timeout = self.gathering.availability_timeout;
+        let timeout = self.batching.availability_timeout;
         let slow = self.waiting_since.iter().filter(|(_, since)| !timeout.is_zero() && **since + timeout < now);
         let slow: BTreeSet<i32> = slow.map(|(broker, _)| *broker).collect();
         let hurry = memory_is_short || self.closed || self.flushes > 0 || completing;
@@ -363,15 +363,15 @@ impl Accumulator {
                     ready.unknown_leaders.insert(name.clone());
                     continue;
                 };
-                if self.gathering.one_at_a_time && queue.in_flight > 0 {
+                if self.batching.one_at_a_time && queue.in_flight > 0 {
                     continue;
                 }
                 with_batches.entry(leader).or_default().push(TopicPartition::new(name.clone(), *partition));
-                let full = queue.batches.len() > 1 || first.is_full(self.gathering.batch_size);
+                let full = queue.batches.len() > 1 || first.is_full(self.batching.batch_size);
                 let due = match backing_off(first, epoch, backoff) {
                     Some(until) => until,
                     None if full || hurry => now,
-                    None => first.last_attempt + self.gathering.linger,
+                    None => first.last_attempt + self.batching.linger,
                 };
                 if due <= now {
                     sendable.insert(leader);
@@ -379,7 +379,7 @@ impl Accumulator {
                     ready.next = Some(ready.next.map_or(due, |next| next.min(due)));
                 }
             }
-            let adaptive = self.gathering.adaptive && topic.queues.len() >= topic.metadata.partitions.len();
+            let adaptive = self.batching.adaptive && topic.queues.len() >= topic.metadata.partitions.len();
             topic.sticky.set_load(adaptive.then_some(&loads), topic.queues.len());
         }
         ready.brokers = with_batches.into_iter().filter(|(leader, _)| sendable.contains(leader)).collect();
@@ -388,8 +388,8 @@ impl Accumulator {
 
     /// Takes out one batch for each of a broker's partitions, up to a total size. Starts after the
     /// partition where the last call ended.
-    pub(super) fn drain(&mut self, broker: i32, partitions: &[TopicPartition], terms: &Terms<'_>) -> Vec<Batch> {
-        let Terms { metadata, max_size, now, producer, backoff } = *terms;
+    pub(super) fn drain(&mut self, broker: i32, partitions: &[TopicPartition], terms: &DrainParams<'_>) -> Vec<Batch> {
+        let DrainParams { metadata, max_size, now, producer, backoff } = *terms;
         let mut drained = Vec::new();
         let mut size = 0;
         let start = self.drain_start.get(&broker).copied().unwrap_or(0) % partitions.len().max(1);
@@ -410,7 +410,7 @@ impl Accumulator {
                 self.drain_start.insert(broker, at);
                 break;
             }
-            if self.gathering.idempotent {
+            if self.batching.idempotent {
                 let Some(producer) = producer else { continue };
                 if let Some(topic) = metadata.topic(&topic_partition.topic) {
                     queue.sequences.set_topic_id(topic.id);
@@ -424,7 +424,7 @@ impl Accumulator {
                 }
             }
             let Some(mut batch) = queue.batches.pop_front() else { continue };
-            if let Some(producer) = producer.filter(|_| self.gathering.idempotent) {
+            if let Some(producer) = producer.filter(|_| self.batching.idempotent) {
                 let stamp = queue.sequences.send_again(batch.id);
                 let stamp = stamp.unwrap_or_else(|| queue.sequences.assign(batch.id, batch.record_count, producer));
                 if let Err(error) = batch.stamp(stamp) {
@@ -466,7 +466,7 @@ impl Accumulator {
     }
 
     /// Notes that a sent batch has got a response or an error.
-    pub(super) fn landed(&mut self, topic_partition: &TopicPartition) {
+    pub(super) fn end_in_flight(&mut self, topic_partition: &TopicPartition) {
         if let Some(queue) = self.queue(topic_partition) {
             queue.in_flight = queue.in_flight.saturating_sub(1);
         }
@@ -624,7 +624,7 @@ mod tests {
 
     /// An accumulator whose batches are full after one record.
     fn accumulator() -> Accumulator {
-        let gathering = Gathering {
+        let batching = BatchConfig {
             batch_size: 1,
             linger: Duration::ZERO,
             compression: Compression::None,
@@ -637,7 +637,7 @@ mod tests {
             idempotent: false,
             one_at_a_time: false,
         };
-        let mut accumulator = Accumulator::new(gathering, None, Random::new(1));
+        let mut accumulator = Accumulator::new(batching, None, Random::new(1));
         accumulator.learn(metadata().topic("t").expect("known"));
         accumulator
     }
@@ -647,8 +647,8 @@ mod tests {
         let record = ProducerRecord { topic: "t", partition, value: Some(b"v"), ..Default::default() };
         let mut memory = Arc::new(Semaphore::new(1)).try_acquire_owned().ok();
         match accumulator.append(&record, &*SystemClock::shared(), &mut memory, &mut None) {
-            Appended::Done { delivery, .. } => Some(delivery.partition()),
-            Appended::NeedsMetadata => None,
+            AppendResult::Done { delivery, .. } => Some(delivery.partition()),
+            AppendResult::NeedsMetadata => None,
             _ => panic!("there is memory and no transaction"),
         }
     }
@@ -663,13 +663,13 @@ mod tests {
         accumulator.take_all();
         assert_eq!(accumulator.topics_in_use(Instant::now(), IDLE), (t(), vec![]));
         assert_eq!(accumulator.topics_in_use(later, IDLE), (vec![], t()));
-        accumulator.learn_all(&metadata());
+        accumulator.update_topics(&metadata());
         assert_eq!(accumulator.topics_in_use(later, IDLE), (vec![], vec![]), "nobody asks for it any more");
         assert_eq!(append(&mut accumulator, Some(0)), None);
     }
 
     #[test]
-    fn records_without_a_key_avoid_a_broker_that_keeps_data_waiting() {
+    fn keyless_records_avoid_an_unavailable_broker() {
         let (mut accumulator, backoff, now) = (accumulator(), Backoff::new(IDLE, IDLE), Instant::now());
         for partition in [0, 1] {
             append(&mut accumulator, Some(partition));

@@ -109,7 +109,7 @@ impl BatchResult {
                 Err(match record_errors.iter().find(|(at, _)| i64::from(*at) == i64::from(index)) {
                     Some((_, Some(message))) => ApiError::new(ErrorCode::InvalidRecord, Some(message.clone())).into(),
                     Some((_, None)) => error.clone(),
-                    None => ApiError::new(ErrorCode::InvalidRecord, Some(BESIDE_INVALID_RECORD.to_owned())).into(),
+                    None => ApiError::new(ErrorCode::InvalidRecord, Some(BATCH_HAS_INVALID_RECORD.to_owned())).into(),
                 })
             }
             Outcome::Split(_) => Err(ErrorCode::UnknownServerError.into()),
@@ -117,7 +117,7 @@ impl BatchResult {
     }
 }
 
-const BESIDE_INVALID_RECORD: &str = "The record was not appended, because others in its batch are invalid";
+const BATCH_HAS_INVALID_RECORD: &str = "The record was not appended, because others in its batch are invalid";
 
 /// The future result of one record. Dropping this does not stop the record.
 #[derive(Debug)]
@@ -299,14 +299,14 @@ impl Batch {
     /// Sets the result and passes it to the callbacks and listeners. A batch that is dropped
     /// without this fails as if the producer had been closed.
     pub(super) fn complete(mut self, outcome: Outcome) {
-        tell(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), outcome);
+        report_result(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), outcome);
     }
 }
 
 impl Drop for Batch {
     fn drop(&mut self) {
         if !self.callbacks.is_empty() || !self.result.is_complete() {
-            tell(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), closed());
+            report_result(&self.result, &self.listeners, std::mem::take(&mut self.callbacks), closed());
         }
     }
 }
@@ -316,30 +316,30 @@ fn closed() -> Outcome {
 }
 
 /// Runs a user callback and contains its panic, so that other records get their results.
-fn outlive(callback: impl FnOnce()) {
+fn catch_panic(callback: impl FnOnce()) {
     if std::panic::catch_unwind(std::panic::AssertUnwindSafe(callback)).is_err() {
         tracing::error!("a producer's callback has panicked");
     }
 }
 
 /// Passes a result to callbacks, listeners and deliveries.
-fn tell(result: &BatchResult, listeners: &Listeners, callbacks: Vec<(u32, i64, Callback)>, outcome: Outcome) {
+fn report_result(result: &BatchResult, listeners: &Listeners, callbacks: Vec<(u32, i64, Callback)>, outcome: Outcome) {
     if let (Outcome::Delivered { .. }, Some(listener)) = (&outcome, &listeners.delivery) {
         let mut tags = callbacks.iter().filter_map(|(_, _, callback)| match callback {
             Callback::Tagged(tag) => Some(*tag),
             Callback::Once(_) => None,
         });
-        outlive(|| listener(&mut tags));
+        catch_panic(|| listener(&mut tags));
     }
     for (index, timestamp, callback) in callbacks {
         match callback {
-            Callback::Once(callback) => outlive(|| callback(result.of_record(&outcome, index, timestamp))),
+            Callback::Once(callback) => catch_panic(|| callback(result.of_record(&outcome, index, timestamp))),
             Callback::Tagged(_) if matches!(outcome, Outcome::Delivered { .. }) => {}
             Callback::Tagged(tag) => {
                 if let Some(listener) = &listeners.failure
                     && let Err(error) = result.of_record(&outcome, index, timestamp)
                 {
-                    outlive(|| listener(tag, error));
+                    catch_panic(|| listener(tag, error));
                 }
             }
         }

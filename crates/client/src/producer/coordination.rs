@@ -11,7 +11,7 @@ use ottla_wire::protocol::messages::{
 };
 
 use super::sequences::ProducerIdAndEpoch;
-use super::transactions::{EPOCH_BUMP_VERSION, Job, JobResponse, Offsets, Work};
+use super::transactions::{EPOCH_BUMP_VERSION, Job, JobResponse, Offsets, TxnRequest};
 use crate::cluster::{Cluster, CoordinatorKind};
 use crate::conn::Connection;
 use crate::consumer::ConsumerGroupMetadata;
@@ -28,7 +28,7 @@ const LAST_ADD_PARTITIONS_OF_CLIENTS: i16 = 3;
 const OFFSET_COMMIT_BY_ID: i16 = 6;
 
 /// The value for a producer that has no id yet.
-const NOBODY: ProducerIdAndEpoch = ProducerIdAndEpoch { id: -1, epoch: -1 };
+const NO_PRODUCER: ProducerIdAndEpoch = ProducerIdAndEpoch { id: -1, epoch: -1 };
 
 /// Sends a job. Also returns whether a transaction coordinator, if reached, supports epoch bumps.
 pub(super) async fn perform(cluster: &Cluster, job: &Job) -> (JobResponse, Option<bool>) {
@@ -48,10 +48,10 @@ pub(super) async fn perform(cluster: &Cluster, job: &Job) -> (JobResponse, Optio
 
 async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<JobResponse, ClientError> {
     let transactional_id = job.transactional_id.to_string();
-    let ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch } = job.producer.unwrap_or(NOBODY);
+    let ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch } = job.producer.unwrap_or(NO_PRODUCER);
     Ok(match &job.work {
-        Work::InitProducerId { raise } => {
-            let known = if *raise { job.producer.unwrap_or(NOBODY) } else { NOBODY };
+        TxnRequest::InitProducerId { raise } => {
+            let known = if *raise { job.producer.unwrap_or(NO_PRODUCER) } else { NO_PRODUCER };
             let request = InitProducerIdRequest {
                 transactional_id: Some(transactional_id),
                 transaction_timeout_ms: job.transaction_timeout_ms,
@@ -61,7 +61,7 @@ async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<J
             };
             JobResponse::InitProducerId(connection.send(&request).await?)
         }
-        Work::AddPartitions(partitions) => {
+        TxnRequest::AddPartitions(partitions) => {
             let topics = by_topic(partitions.iter().map(|it| (&it.topic, it.partition))).into_iter();
             let topics = topics.map(|(name, partitions)| AddPartitionsToTxnTopic { name: name.clone(), partitions, ..Default::default() });
             let request = AddPartitionsToTxnRequest {
@@ -74,12 +74,12 @@ async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<J
             let version = connection.version_up_to::<AddPartitionsToTxnRequest>(LAST_ADD_PARTITIONS_OF_CLIENTS)?;
             JobResponse::AddPartitions(connection.send_at(&request, version).await?)
         }
-        Work::AddOffsets { group, .. } => {
+        TxnRequest::AddOffsets { group, .. } => {
             let group_id = group.group_id.clone();
             let request = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id, ..Default::default() };
             JobResponse::AddOffsets(connection.send(&request).await?)
         }
-        Work::CommitOffsets { group, offsets } => {
+        TxnRequest::CommitOffsets { group, offsets } => {
             let max = if job.version_2 { OFFSET_COMMIT_BY_ID } else { LAST_OFFSET_COMMIT_BEFORE_VERSION_2 };
             let version = connection.version_up_to::<TxnOffsetCommitRequest>(max)?;
             let ConsumerGroupMetadata { group_id, generation_id, member_id, group_instance_id } = group.clone();
@@ -98,7 +98,7 @@ async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<J
             };
             JobResponse::CommitOffsets(commit_offsets(cluster, connection, request, version).await?)
         }
-        Work::End { commit, version_2 } => {
+        TxnRequest::End { commit, version_2 } => {
             let max = if *version_2 { i16::MAX } else { LAST_END_BEFORE_VERSION_2 };
             let version = connection.version_up_to::<EndTxnRequest>(max)?;
             let request = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: *commit, ..Default::default() };
@@ -123,7 +123,7 @@ async fn commit_offsets(
     }
     if max >= OFFSET_COMMIT_BY_ID && request.topics.iter().all(|topic| !topic.topic_id.is_zero()) {
         let response = connection.send_at(&request, max).await?;
-        if let Some(response) = as_if_by_name(response, &request) {
+        if let Some(response) = to_v5_response(response, &request) {
             return Ok(response);
         }
     }
@@ -132,7 +132,7 @@ async fn commit_offsets(
 
 /// Gives a response the names and the error codes of version 5, on which programs match. Returns
 /// `None` if the id of a topic was out of date.
-fn as_if_by_name(mut response: TxnOffsetCommitResponse, request: &TxnOffsetCommitRequest) -> Option<TxnOffsetCommitResponse> {
+fn to_v5_response(mut response: TxnOffsetCommitResponse, request: &TxnOffsetCommitRequest) -> Option<TxnOffsetCommitResponse> {
     for topic in &mut response.topics {
         let asked = request.topics.iter().find(|asked| asked.topic_id == topic.topic_id)?;
         topic.name.clone_from(&asked.name);

@@ -40,7 +40,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use accumulator::{Accumulator, Appended, Gathering, largest_batch_of};
+use accumulator::{Accumulator, AppendResult, BatchConfig, largest_batch_of};
 use batch::{BatchResult, Callback, Outcome};
 pub use batch::{Delivery, DeliveryListener, FailureListener, RecordMetadata};
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -57,7 +57,7 @@ use super::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
 use super::error::{ApiError, ClientError, TransactionError};
 use super::metadata::TopicMetadata;
 use super::retry::Backoff;
-use sender::{Sender, Sending};
+use sender::{Sender, SenderConfig};
 use transactions::{AnnouncedVersion, Completion, Transactions};
 
 /// A record to send. The producer copies its bytes into the batch.
@@ -79,7 +79,7 @@ struct Shared {
     accumulator: Mutex<Accumulator>,
     /// Wakes the task.
     wake: Notify,
-    gathering: Gathering,
+    gathering: BatchConfig,
     /// The number of `send` calls that are blocked on `buffer.memory`.
     waiting: AtomicUsize,
     last_error: Mutex<Option<ClientError>>,
@@ -137,7 +137,7 @@ impl Producer {
         };
         let idempotent = config.boolean("enable.idempotence");
         let max_in_flight = config.size("max.in.flight.requests.per.connection");
-        let gathering = Gathering {
+        let gathering = BatchConfig {
             batch_size: config.size("batch.size").max(1),
             linger: config.millis("linger.ms"),
             compression,
@@ -153,7 +153,7 @@ impl Producer {
             idempotent,
             one_at_a_time: max_in_flight == 1,
         };
-        let sending = Sending {
+        let sending = SenderConfig {
             acks: match config.string("acks") {
                 Some("0") => 0,
                 Some("1") => 1,
@@ -261,23 +261,23 @@ impl Producer {
             let appended = {
                 let mut accumulator = self.shared.accumulator();
                 if record.partition.is_none() {
-                    record.partition = accumulator.in_turn(record.topic);
+                    record.partition = accumulator.next_round_robin(record.topic);
                 }
                 accumulator.append(&record, &*self.clock, &mut memory, callback)
             };
             match appended {
-                Appended::Done { delivery, wake_sender } => {
+                AppendResult::Done { delivery, wake_sender } => {
                     if wake_sender {
                         self.shared.wake.notify_one();
                     }
                     return Ok(delivery);
                 }
-                Appended::Refused(error) => return Err(error),
-                Appended::NeedsMemory(bytes) => {
+                AppendResult::Refused(error) => return Err(error),
+                AppendResult::NeedsMemory(bytes) => {
                     let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.max_block);
                     memory = Some(self.allocate(bytes, deadline).await?);
                 }
-                Appended::NeedsMetadata => {
+                AppendResult::NeedsMetadata => {
                     let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.max_block);
                     self.learn(&record, deadline).await?;
                 }
@@ -311,7 +311,7 @@ impl Producer {
         if let Ok(permit) = Arc::clone(&self.memory).try_acquire_many_owned(permits) {
             return Ok(permit);
         }
-        let _waiting = Waiting::new(&self.shared);
+        let _waiting = MemoryWaitGuard::new(&self.shared);
         self.shared.wake.notify_one();
         match timeout_at(deadline, Arc::clone(&self.memory).acquire_many_owned(permits)).await {
             Ok(Ok(permit)) => Ok(permit),
@@ -339,7 +339,7 @@ impl Producer {
                     {
                         let (metadata, mut accumulator) = (self.cluster.metadata(), self.shared.accumulator());
                         accumulator.learn(&topic);
-                        accumulator.learn_racks(&metadata);
+                        accumulator.update_racks(&metadata);
                     }
                     if record.partition.is_none_or(|partition| usize::try_from(partition).is_ok_and(|partition| partition < count))
                         && count > 0
@@ -471,7 +471,7 @@ impl Producer {
             accumulator.flushes += 1;
             accumulator.incomplete()
         };
-        let flushing = Flushing(&self.shared);
+        let flushing = FlushGuard(&self.shared);
         self.shared.wake.notify_one();
         settled(results).await;
         drop(flushing);
@@ -484,7 +484,7 @@ impl Producer {
         self.shared.accumulator().closed = true;
         self.shared.wake.notify_one();
         let task = self.task.lock().take();
-        let mut closing = Closing { producer: self, task };
+        let mut closing = CloseGuard { producer: self, task };
         let Some(task) = &mut closing.task else { return true };
         let in_time = timeout(limit, &mut *task).await.is_ok();
         if !in_time {
@@ -531,12 +531,12 @@ impl Drop for Producer {
 
 /// Gives the sending task back if the future of `close` is dropped. It would otherwise outlive the
 /// producer, and deliver records long after the caller has given up on them.
-struct Closing<'a> {
+struct CloseGuard<'a> {
     producer: &'a Producer,
     task: Option<JoinHandle<()>>,
 }
 
-impl Drop for Closing<'_> {
+impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         if let Some(task) = self.task.take() {
             *self.producer.task.lock() = Some(task);
@@ -545,25 +545,25 @@ impl Drop for Closing<'_> {
 }
 
 /// Counts a `send` call as blocked on memory until this guard is dropped.
-struct Waiting<'a>(&'a Shared);
+struct MemoryWaitGuard<'a>(&'a Shared);
 
-impl Waiting<'_> {
-    fn new(shared: &Shared) -> Waiting<'_> {
+impl MemoryWaitGuard<'_> {
+    fn new(shared: &Shared) -> MemoryWaitGuard<'_> {
         shared.waiting.fetch_add(1, Ordering::Relaxed);
-        Waiting(shared)
+        MemoryWaitGuard(shared)
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for MemoryWaitGuard<'_> {
     fn drop(&mut self) {
         self.0.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 /// Counts one flush, until it ends or its future is dropped.
-struct Flushing<'a>(&'a Shared);
+struct FlushGuard<'a>(&'a Shared);
 
-impl Drop for Flushing<'_> {
+impl Drop for FlushGuard<'_> {
     fn drop(&mut self) {
         self.0.accumulator().flushes -= 1;
     }

@@ -69,14 +69,14 @@ fn choose(topic: &TopicMetadata, turn: usize) -> i32 {
 pub(super) struct Sticky {
     current: Option<i32>,
     produced_bytes: usize,
-    load: Option<Load>,
+    load: Option<PartitionWeights>,
     /// The partitions whose leaders are in the producer's rack, in ascending order.
     in_rack: Vec<i32>,
 }
 
 /// Partitions and the running sum of their weights.
 #[derive(Debug, PartialEq)]
-struct Load {
+struct PartitionWeights {
     cumulative: Vec<u64>,
     partitions: Vec<i32>,
 }
@@ -120,7 +120,7 @@ impl Sticky {
     pub(super) fn set_load(&mut self, queues: Option<&[(i32, usize)]>, all: usize) {
         self.load = queues.and_then(|queues| {
             let near: Vec<_> = queues.iter().copied().filter(|(partition, _)| self.in_rack.binary_search(partition).is_ok()).collect();
-            Load::from_queues(if near.is_empty() { queues } else { &near }, all)
+            PartitionWeights::from_queues(if near.is_empty() { queues } else { &near }, all)
         });
     }
 
@@ -132,8 +132,8 @@ impl Sticky {
     }
 }
 
-impl Load {
-    fn from_queues(queues: &[(i32, usize)], all: usize) -> Option<Load> {
+impl PartitionWeights {
+    fn from_queues(queues: &[(i32, usize)], all: usize) -> Option<PartitionWeights> {
         let longest = queues.iter().map(|(_, length)| *length).max()?;
         if all < 2 || (queues.len() == all && queues.iter().all(|(_, length)| *length == longest)) {
             return None;
@@ -143,7 +143,7 @@ impl Load {
             sum += (longest + 1 - length) as u64;
             sum
         });
-        Some(Load { cumulative: weights.collect(), partitions: queues.iter().map(|(partition, _)| *partition).collect() })
+        Some(PartitionWeights { cumulative: weights.collect(), partitions: queues.iter().map(|(partition, _)| *partition).collect() })
     }
 }
 
@@ -177,7 +177,7 @@ mod tests {
 
     /// The expected values are from Kafka's `Utils.murmur2`, with partitions out of 3 and 7.
     #[test]
-    fn hashes_are_javas() {
+    fn murmur2_matches_the_java_client() {
         let golden = [
             ("", 0x106e_08d9, 0, 2),
             ("a", 0xa2d0_b27c, 1, 5),
@@ -224,11 +224,11 @@ mod tests {
 
     #[test]
     fn longer_queues_get_fewer_records() {
-        let load = Load::from_queues(&[(7, 0), (8, 3), (9, 1)], 3).expect("they differ");
-        assert_eq!(load, Load { cumulative: vec![4, 5, 8], partitions: vec![7, 8, 9] });
-        assert_eq!(Load::from_queues(&[(7, 2), (8, 2)], 2), None);
-        assert_eq!(Load::from_queues(&[(7, 2)], 1), None);
-        let only = Load::from_queues(&[(7, 2)], 2).expect("the other is not to be drawn");
+        let load = PartitionWeights::from_queues(&[(7, 0), (8, 3), (9, 1)], 3).expect("they differ");
+        assert_eq!(load, PartitionWeights { cumulative: vec![4, 5, 8], partitions: vec![7, 8, 9] });
+        assert_eq!(PartitionWeights::from_queues(&[(7, 2), (8, 2)], 2), None);
+        assert_eq!(PartitionWeights::from_queues(&[(7, 2)], 1), None);
+        let only = PartitionWeights::from_queues(&[(7, 2)], 2).expect("the other is not to be drawn");
         assert_eq!(only.partitions, [7]);
         let mut sticky = Sticky::default();
         sticky.set_load(Some(&[(0, 0), (1, 1000)]), 2);

@@ -43,7 +43,7 @@ struct InFlight {
 
 /// What to do with a batch that a broker rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ErrorAction {
     Retry,
     /// Retry in a new epoch, with all sequences of the partition from 0.
     RetryWithNewEpoch,
@@ -211,29 +211,29 @@ impl Sequences {
 
     /// Returns what to do with a batch in flight after a broker's error. A `transactional` producer
     /// gets no new epoch within a transaction.
-    pub(super) fn verdict(&self, batch: u64, code: ErrorCode, log_start_offset: i64, otherwise: bool, transactional: bool) -> Verdict {
-        let otherwise = if otherwise { Verdict::Retry } else { Verdict::Fail };
+    pub(super) fn verdict(&self, batch: u64, code: ErrorCode, log_start_offset: i64, otherwise: bool, transactional: bool) -> ErrorAction {
+        let otherwise = if otherwise { ErrorAction::Retry } else { ErrorAction::Fail };
         let Some(at) = self.position(batch) else { return otherwise };
         let it = &self.in_flight[at];
         match code {
             // An older batch may be stored, and only its own response can tell.
-            ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber if at > 0 => Verdict::Retry,
+            ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber if at > 0 => ErrorAction::Retry,
             // The broker did not know its log start offset; a retry will report it.
-            ErrorCode::UnknownProducerId if log_start_offset == -1 || it.reset => Verdict::Retry,
+            ErrorCode::UnknownProducerId if log_start_offset == -1 || it.reset => ErrorAction::Retry,
             // All of the producer's records have been deleted.
-            ErrorCode::UnknownProducerId if transactional && self.last_acked_offset < log_start_offset => Verdict::RetryFromZero,
+            ErrorCode::UnknownProducerId if transactional && self.last_acked_offset < log_start_offset => ErrorAction::RetryFromZero,
             ErrorCode::UnknownProducerId if transactional => otherwise,
             // The records have been deleted, or the broker has lost its state.
-            ErrorCode::UnknownProducerId => Verdict::RetryWithNewEpoch,
+            ErrorCode::UnknownProducerId => ErrorAction::RetryWithNewEpoch,
             // The response is about a sequence that the batch no longer has.
-            ErrorCode::OutOfOrderSequenceNumber if it.reset => Verdict::Retry,
+            ErrorCode::OutOfOrderSequenceNumber if it.reset => ErrorAction::Retry,
             // The leader has acknowledged a younger batch, so it may have this one too.
-            ErrorCode::OutOfOrderSequenceNumber if self.unresolved.is_none() && !self.is_next(it.stamp.base_sequence) => Verdict::Retry,
+            ErrorCode::OutOfOrderSequenceNumber if self.unresolved.is_none() && !self.is_next(it.stamp.base_sequence) => ErrorAction::Retry,
             ErrorCode::OutOfOrderSequenceNumber if transactional => otherwise,
             // Differs: the requests of an abandoned connection can close the gap and store this
             // batch after the refusal, and a new epoch would store it again.
-            ErrorCode::OutOfOrderSequenceNumber if self.gap_may_close && it.unanswered => Verdict::Abandon,
-            ErrorCode::OutOfOrderSequenceNumber => Verdict::RetryWithNewEpoch,
+            ErrorCode::OutOfOrderSequenceNumber if self.gap_may_close && it.unanswered => ErrorAction::Abandon,
+            ErrorCode::OutOfOrderSequenceNumber => ErrorAction::RetryWithNewEpoch,
             _ => otherwise,
         }
     }
@@ -264,7 +264,7 @@ mod tests {
     const SECOND: ProducerIdAndEpoch = ProducerIdAndEpoch { id: 7, epoch: 1 };
 
     #[test]
-    fn sequences_follow_each_other_and_a_retry_goes_alone() {
+    fn sequences_are_consecutive_and_a_retry_is_sent_alone() {
         let mut sequences = Sequences::default();
         assert_eq!(sequences.assign(0, 1, FIRST).base_sequence, 0);
         sequences.acknowledged(0, 99);
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_epoch_waits_for_the_old_one() {
+    fn new_epoch_waits_for_in_flight_batches() {
         let mut sequences = Sequences::default();
         sequences.assign(1, 3, FIRST);
         assert!(!sequences.may_send(2, SECOND));
@@ -299,15 +299,15 @@ mod tests {
     }
 
     #[test]
-    fn out_of_order_is_retried_unless_it_is_the_very_next() {
+    fn out_of_order_error_is_retried_unless_sequence_is_next() {
         let mut sequences = Sequences::default();
         sequences.assign(1, 3, FIRST);
         sequences.assign(2, 3, FIRST);
-        assert_eq!(sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), Verdict::Retry);
-        assert_eq!(sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), Verdict::RetryWithNewEpoch);
+        assert_eq!(sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), ErrorAction::Retry);
+        assert_eq!(sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), ErrorAction::RetryWithNewEpoch);
         sequences.start_at_zero(SECOND);
         assert_eq!(sequences.stamp(2), Some(Stamp { producer: SECOND, base_sequence: 3 }));
-        assert_eq!(sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), Verdict::Retry);
+        assert_eq!(sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false), ErrorAction::Retry);
     }
 
     #[test]
@@ -338,21 +338,21 @@ mod tests {
             sequences.given_up(1);
             sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, false)
         };
-        assert_eq!(verdict(&[1, 2]), Verdict::Abandon);
-        assert_eq!(verdict(&[1]), Verdict::RetryWithNewEpoch, "no request with it is under way");
-        assert_eq!(verdict(&[2]), Verdict::RetryWithNewEpoch, "nothing can close the gap");
+        assert_eq!(verdict(&[1, 2]), ErrorAction::Abandon);
+        assert_eq!(verdict(&[1]), ErrorAction::RetryWithNewEpoch, "no request with it is under way");
+        assert_eq!(verdict(&[2]), ErrorAction::RetryWithNewEpoch, "nothing can close the gap");
     }
 
     #[test]
-    fn a_lost_producer_gets_a_new_epoch() {
+    fn unknown_producer_id_bumps_the_epoch() {
         let mut sequences = Sequences::default();
         sequences.assign(1, 3, FIRST);
-        assert_eq!(sequences.verdict(1, ErrorCode::UnknownProducerId, -1, false, false), Verdict::Retry);
-        assert_eq!(sequences.verdict(1, ErrorCode::UnknownProducerId, 5, false, false), Verdict::RetryWithNewEpoch);
+        assert_eq!(sequences.verdict(1, ErrorCode::UnknownProducerId, -1, false, false), ErrorAction::Retry);
+        assert_eq!(sequences.verdict(1, ErrorCode::UnknownProducerId, 5, false, false), ErrorAction::RetryWithNewEpoch);
     }
 
     #[test]
-    fn an_unknown_fate_holds_back_what_follows_until_it_is_settled() {
+    fn unresolved_batch_blocks_later_batches() {
         let mut sequences = Sequences::default();
         sequences.assign(1, 3, FIRST);
         sequences.assign(2, 2, FIRST);
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn within_a_transaction_what_follows_a_refused_batch_moves_up() {
+    fn transaction_renumbers_batches_after_a_rejected_one() {
         let mut sequences = Sequences::default();
         sequences.assign(1, 3, FIRST);
         sequences.assign(2, 2, FIRST);
@@ -383,9 +383,9 @@ mod tests {
         sequences.assign(1, 3, FIRST);
         sequences.acknowledged(1, 10);
         sequences.assign(2, 1, FIRST);
-        assert_eq!(sequences.verdict(2, ErrorCode::UnknownProducerId, 13, false, true), Verdict::RetryFromZero);
-        assert_eq!(sequences.verdict(2, ErrorCode::UnknownProducerId, 5, false, true), Verdict::Fail);
-        assert_eq!(sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, true), Verdict::Fail);
+        assert_eq!(sequences.verdict(2, ErrorCode::UnknownProducerId, 13, false, true), ErrorAction::RetryFromZero);
+        assert_eq!(sequences.verdict(2, ErrorCode::UnknownProducerId, 5, false, true), ErrorAction::Fail);
+        assert_eq!(sequences.verdict(2, ErrorCode::OutOfOrderSequenceNumber, -1, false, true), ErrorAction::Fail);
     }
 
     #[test]

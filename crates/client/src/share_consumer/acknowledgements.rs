@@ -21,7 +21,7 @@ pub enum AcknowledgeType {
 /// The type for an offset without a record: compacted away, or a transaction marker.
 const GAP: i8 = 0;
 /// A range of this length gets its own batch; shorter ones are listed offset by offset.
-const LONG: i64 = 10;
+const LONG_RANGE: i64 = 10;
 
 /// A batch of a request: one type for all its offsets, or one for each.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,12 +34,12 @@ pub(super) struct Batch {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Acknowledgements {
     /// Maps each range's first offset to its last offset and type.
-    stretches: BTreeMap<i64, (i64, i8)>,
+    ranges: BTreeMap<i64, (i64, i8)>,
 }
 
 impl Acknowledgements {
     pub(super) fn is_empty(&self) -> bool {
-        self.stretches.is_empty()
+        self.ranges.is_empty()
     }
 
     pub(super) fn add(&mut self, first: i64, last: i64, acknowledge_type: AcknowledgeType) {
@@ -51,55 +51,55 @@ impl Acknowledgements {
     }
 
     fn set(&mut self, first: i64, last: i64, acknowledge_type: i8) {
-        let overlapping = self.stretches.range(..=last).rev().take_while(|(_, (end, _))| *end >= first);
+        let overlapping = self.ranges.range(..=last).rev().take_while(|(_, (end, _))| *end >= first);
         let overlapping: Vec<(i64, i64, i8)> = overlapping.map(|(start, (end, it))| (*start, *end, *it)).collect();
         for (start, end, it) in overlapping {
-            self.stretches.remove(&start);
+            self.ranges.remove(&start);
             if start < first {
-                self.stretches.insert(start, (first - 1, it));
+                self.ranges.insert(start, (first - 1, it));
             }
             if end > last {
-                self.stretches.insert(last + 1, (end, it));
+                self.ranges.insert(last + 1, (end, it));
             }
         }
-        match self.stretches.range_mut(..first).next_back() {
+        match self.ranges.range_mut(..first).next_back() {
             Some((_, (end, it))) if *end + 1 == first && *it == acknowledge_type => *end = last,
             _ => {
-                self.stretches.insert(first, (last, acknowledge_type));
+                self.ranges.insert(first, (last, acknowledge_type));
             }
         }
     }
 
     /// Merges in `other`, which takes precedence where both have an offset.
     pub(super) fn merge(&mut self, other: &Acknowledgements) {
-        for (first, (last, acknowledge_type)) in &other.stretches {
+        for (first, (last, acknowledge_type)) in &other.ranges {
             self.set(*first, *last, *acknowledge_type);
         }
     }
 
     /// Returns the inclusive offset ranges whose locks are to be renewed.
     pub(super) fn renewals(&self) -> Vec<(i64, i64)> {
-        self.stretches_of(|it| it == AcknowledgeType::Renew as i8)
+        self.ranges_of(|it| it == AcknowledgeType::Renew as i8)
     }
 
-    fn stretches_of(&self, matches: impl Fn(i8) -> bool) -> Vec<(i64, i64)> {
-        self.stretches.iter().filter(|(_, (_, it))| matches(*it)).map(|(first, (last, _))| (*first, *last)).collect()
+    fn ranges_of(&self, matches: impl Fn(i8) -> bool) -> Vec<(i64, i64)> {
+        self.ranges.iter().filter(|(_, (_, it))| matches(*it)).map(|(first, (last, _))| (*first, *last)).collect()
     }
 
     /// Returns the inclusive offset ranges of records, excluding gaps.
     pub(super) fn records(&self) -> Vec<(i64, i64)> {
-        self.stretches_of(|it| it != GAP)
+        self.ranges_of(|it| it != GAP)
     }
 
     /// The batches of a request, in the order of their offsets.
     pub(super) fn batches(&self) -> Vec<Batch> {
         let mut batches: Vec<Batch> = Vec::new();
-        for (&first_offset, &(last_offset, acknowledge_type)) in &self.stretches {
+        for (&first_offset, &(last_offset, acknowledge_type)) in &self.ranges {
             let length = last_offset - first_offset + 1;
-            let types = vec![acknowledge_type; if length < LONG { length as usize } else { 1 }];
+            let types = vec![acknowledge_type; if length < LONG_RANGE { length as usize } else { 1 }];
             let lists_all = |batch: &Batch| batch.types.len() as i64 == batch.last_offset - batch.first_offset + 1;
             match batches.last_mut() {
-                Some(batch) if length < LONG && batch.last_offset + 1 == first_offset && lists_all(batch) => {
+                Some(batch) if length < LONG_RANGE && batch.last_offset + 1 == first_offset && lists_all(batch) => {
                     batch.last_offset = last_offset;
                     batch.types.extend(types);
                 }
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_of_one_type_are_one_batch() {
+    fn adjacent_offsets_of_one_type_form_one_batch() {
         let mut acknowledgements = Acknowledgements::default();
         for offset in (0..500).chain([502, 503]) {
             acknowledgements.add(offset, offset, AcknowledgeType::Accept);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn short_stretches_are_listed_and_long_ones_are_not() {
+    fn only_short_ranges_are_listed_per_offset() {
         let mut acknowledgements = Acknowledgements::default();
         acknowledgements.add(0, 1, AcknowledgeType::Accept);
         acknowledgements.add(2, 2, AcknowledgeType::Release);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_word_on_an_offset_counts() {
+    fn last_acknowledgement_of_an_offset_wins() {
         let mut acknowledgements = Acknowledgements::default();
         acknowledgements.add(0, 9, AcknowledgeType::Reject);
         acknowledgements.add(4, 5, AcknowledgeType::Renew);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_without_end_takes_no_more_room_than_any() {
+    fn huge_range_takes_constant_memory() {
         let mut acknowledgements = Acknowledgements::default();
         acknowledgements.add_gap(0, i64::MAX - 1);
         acknowledgements.add(7, 7, AcknowledgeType::Accept);

@@ -14,21 +14,21 @@ use ottla_wire::protocol::messages::share_fetch_response::AcquiredRecords;
 use super::ShareRecord;
 use super::in_flight::Origin;
 use crate::consumer::ConsumerRecord;
-use crate::consumer::fetched::Fetched;
+use crate::consumer::fetched::CompletedFetch;
 
 pub(super) struct Acquired {
     pub(super) origin: Origin,
-    fetched: Fetched,
+    fetched: CompletedFetch,
     /// Sorted, disjoint ranges: first offset, last offset and delivery count.
     ranges: VecDeque<(i64, i64, i16)>,
     /// The look-ahead record.
     next: Option<ConsumerRecord>,
     /// An item that was taken and given back.
-    again: Option<Item>,
+    again: Option<AcquiredItem>,
 }
 
 #[derive(Debug)]
-pub(super) enum Item {
+pub(super) enum AcquiredItem {
     Record(ShareRecord),
     /// Offsets without records: the first and the last.
     Gap(i64, i64),
@@ -37,7 +37,7 @@ pub(super) enum Item {
 }
 
 impl Acquired {
-    pub(super) fn new(origin: Origin, fetched: Fetched, mut acquired: Vec<AcquiredRecords>) -> Acquired {
+    pub(super) fn new(origin: Origin, fetched: CompletedFetch, mut acquired: Vec<AcquiredRecords>) -> Acquired {
         acquired.shared_sort_by_key(|it| it.first_offset);
         let mut ranges = VecDeque::new();
         let mut end = 0;
@@ -63,7 +63,7 @@ impl Acquired {
     }
 
     /// Puts an item back, so that it comes next again.
-    pub(super) fn put_back(&mut self, item: Item) {
+    pub(super) fn put_back(&mut self, item: AcquiredItem) {
         self.again = Some(item);
     }
 
@@ -82,7 +82,7 @@ impl Acquired {
     }
 
     /// Returns the next acquired item, or `None` at the end.
-    pub(super) fn next(&mut self) -> Option<Item> {
+    pub(super) fn next(&mut self) -> Option<AcquiredItem> {
         if let Some(item) = self.again.take() {
             return Some(item);
         }
@@ -96,19 +96,19 @@ impl Acquired {
                 Ok(Some(record)) if record.offset < first => {}
                 Ok(Some(record)) if record.offset == first => {
                     let (_, _, delivery_count) = self.take_to(first)?;
-                    return Some(Item::Record(ShareRecord { record, delivery_count }));
+                    return Some(AcquiredItem::Record(ShareRecord { record, delivery_count }));
                 }
                 Ok(Some(record)) => {
                     let before = record.offset - 1;
                     self.next = Some(record);
-                    return self.take_to(before).map(|(first, last, _)| Item::Gap(first, last));
+                    return self.take_to(before).map(|(first, last, _)| AcquiredItem::Gap(first, last));
                 }
-                Ok(None) => return self.take_to(i64::MAX).map(|(first, last, _)| Item::Gap(first, last)),
+                Ok(None) => return self.take_to(i64::MAX).map(|(first, last, _)| AcquiredItem::Gap(first, last)),
                 Err(error) => {
                     // Where the batch ends is known unless its header is broken too.
                     let end = self.fetched.skip_batch().unwrap_or(i64::MAX);
                     if end > first {
-                        return self.take_to(end - 1).map(|(first, last, _)| Item::Broken(first, last, error));
+                        return self.take_to(end - 1).map(|(first, last, _)| AcquiredItem::Broken(first, last, error));
                     }
                 }
             }

@@ -23,26 +23,26 @@ use super::acknowledgements::Acknowledgements;
 use super::acquired::Acquired;
 use super::requests;
 use super::session::{FINAL_EPOCH, Session};
-use super::state::{Assignment, Outgoing};
+use super::state::{Assignment, PendingAcks};
 use super::{Phase, ShareConsumerError, Shared, TopicIdPartition};
 use crate::admin::IsolationLevel;
 use crate::cluster::Topics;
-use crate::consumer::fetched::{Fetched, Reading};
+use crate::consumer::fetched::{CompletedFetch, ReadOptions};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::{Broker, Metadata};
 use crate::retry::{Recovery, recovery};
 
-const NOT_ANSWERED: &str = "Acknowledgement not successful due to invalid response from broker";
+const MISSING_FROM_RESPONSE: &str = "Acknowledgement not successful due to invalid response from broker";
 
-enum Outcome {
+enum JobResult {
     Metadata(Result<MetadataResponse, ClientError>),
-    Fetched { node: i32, session: Session, sent: Vec<Outgoing>, result: Result<ShareFetchResponse, ClientError> },
-    Acknowledged { node: i32, session: Session, sent: Vec<Outgoing>, result: Result<ShareAcknowledgeResponse, ClientError> },
+    Fetched { node: i32, session: Session, sent: Vec<PendingAcks>, result: Result<ShareFetchResponse, ClientError> },
+    Acknowledged { node: i32, session: Session, sent: Vec<PendingAcks>, result: Result<ShareAcknowledgeResponse, ClientError> },
 }
 
 struct Driver {
     shared: Arc<Shared>,
-    jobs: JoinSet<Outcome>,
+    jobs: JoinSet<JobResult>,
     busy: HashSet<i32>,
     /// The share sessions of brokers without a request in flight.
     sessions: HashMap<i32, Session>,
@@ -50,7 +50,7 @@ struct Driver {
     failures: HashMap<i32, (u32, Instant)>,
     /// The broker last fetched from. In `record_limit` mode, brokers are fetched one at a time.
     last_fetched: i32,
-    metadata_asked: bool,
+    metadata_in_flight: bool,
     metadata_failures: u32,
     next_metadata: Instant,
 }
@@ -64,7 +64,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         sessions: HashMap::new(),
         failures: HashMap::new(),
         last_fetched: -1,
-        metadata_asked: false,
+        metadata_in_flight: false,
         metadata_failures: 0,
         next_metadata: Instant::now(),
     };
@@ -86,7 +86,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 }
 
 /// The acknowledgements of a request, by partition.
-fn merged(outgoing: &[Outgoing]) -> BTreeMap<TopicIdPartition, Acknowledgements> {
+fn merged(outgoing: &[PendingAcks]) -> BTreeMap<TopicIdPartition, Acknowledgements> {
     let mut merged: BTreeMap<TopicIdPartition, Acknowledgements> = BTreeMap::new();
     for it in outgoing {
         merged.entry(it.origin.0.clone()).or_default().merge(&it.acknowledgements);
@@ -123,7 +123,7 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         let metadata = shared.cluster.metadata();
         let mut next = now + Duration::from_secs(60);
-        let mut refused: Vec<(Outgoing, ErrorCode)> = Vec::new();
+        let mut refused: Vec<(PendingAcks, ErrorCode)> = Vec::new();
         let mut state = shared.state();
         let (mut readable, complete) = by_leader(&state.assignment, &metadata);
         if !state.wants_records || !state.acquired.is_empty() {
@@ -168,19 +168,19 @@ impl Driver {
                     let request = requests::fetch(&shared, &mut session, partitions, &acknowledgements);
                     self.jobs.spawn(async move {
                         let result = requests::send_fetch(&shared, node, &request).await;
-                        Outcome::Fetched { node, session, sent, result }
+                        JobResult::Fetched { node, session, sent, result }
                     });
                 }
                 None => {
                     let request = requests::acknowledge(&shared, session.epoch(), &acknowledgements);
                     self.jobs.spawn(async move {
                         let result = requests::send_acknowledge(&shared, node, &request).await;
-                        Outcome::Acknowledged { node, session, sent, result }
+                        JobResult::Acknowledged { node, session, sent, result }
                     });
                 }
             }
         }
-        let next = next.min(self.ask_metadata(&state.subscription, &metadata, complete, now));
+        let next = next.min(self.request_metadata(&state.subscription, &metadata, complete, now));
         drop(state);
         for (outgoing, code) in refused {
             shared.settle(outgoing, Err(code.into()));
@@ -189,33 +189,33 @@ impl Driver {
     }
 
     /// Asks for the metadata of the topics that are subscribed to, if it is missing or too old.
-    fn ask_metadata(&mut self, subscription: &BTreeSet<String>, metadata: &Metadata, complete: bool, now: Instant) -> Instant {
+    fn request_metadata(&mut self, subscription: &BTreeSet<String>, metadata: &Metadata, complete: bool, now: Instant) -> Instant {
         let max_age = self.shared.settings.metadata_max_age.max(Duration::from_millis(100));
         let expiries = subscription.iter().map(|name| metadata.topic(name).map_or(now, |topic| topic.fetched + max_age));
         let due = if complete { expiries.min().unwrap_or(now + max_age) } else { now };
         let due = due.max(self.next_metadata);
-        if subscription.is_empty() || self.metadata_asked {
+        if subscription.is_empty() || self.metadata_in_flight {
             return now + max_age;
         }
         if due > now {
             return due;
         }
-        self.metadata_asked = true;
+        self.metadata_in_flight = true;
         let shared = Arc::clone(&self.shared);
         let names: Vec<String> = subscription.iter().cloned().collect();
-        self.jobs.spawn(async move { Outcome::Metadata(shared.cluster.refresh(Topics::Named(&names), shared.settings.auto_create).await) });
+        self.jobs.spawn(async move { JobResult::Metadata(shared.cluster.refresh(Topics::Named(&names), shared.settings.auto_create).await) });
         now + max_age
     }
 
-    fn finish(&mut self, outcome: Outcome) {
+    fn finish(&mut self, outcome: JobResult) {
         match outcome {
-            Outcome::Metadata(result) => self.finish_metadata(result),
-            Outcome::Fetched { node, mut session, sent, result } => {
+            JobResult::Metadata(result) => self.finish_metadata(result),
+            JobResult::Fetched { node, mut session, sent, result } => {
                 self.busy.remove(&node);
                 self.finish_fetch(node, &mut session, sent, result);
                 self.sessions.insert(node, session);
             }
-            Outcome::Acknowledged { node, mut session, sent, result } => {
+            JobResult::Acknowledged { node, mut session, sent, result } => {
                 self.busy.remove(&node);
                 self.finish_acknowledge(node, &mut session, sent, result);
                 self.sessions.insert(node, session);
@@ -224,7 +224,7 @@ impl Driver {
     }
 
     fn finish_metadata(&mut self, result: Result<MetadataResponse, ClientError>) {
-        self.metadata_asked = false;
+        self.metadata_in_flight = false;
         let mut failed = false;
         match result {
             Err(error) => {
@@ -297,7 +297,7 @@ impl Driver {
         }
     }
 
-    fn finish_fetch(&mut self, node: i32, session: &mut Session, sent: Vec<Outgoing>, result: Result<ShareFetchResponse, ClientError>) {
+    fn finish_fetch(&mut self, node: i32, session: &mut Session, sent: Vec<PendingAcks>, result: Result<ShareFetchResponse, ClientError>) {
         let whole = result.as_ref().map(|response| (response.error_code, response.error_message.clone()));
         if let Err(error) = self.answered(node, session, whole) {
             return self.settle_all(sent, &error);
@@ -358,8 +358,8 @@ impl Driver {
         }
         let Some(first) = data.acquired_records.iter().map(|it| it.first_offset).min() else { return Ok(None) };
         let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).cloned().unwrap_or_default();
-        let reading = Reading { isolation_level: IsolationLevel::ReadUncommitted, check_crcs: self.shared.settings.check_crcs };
-        let fetched = Fetched::new(partition.topic_partition.clone(), 0, first, bytes, Vec::new(), reading);
+        let reading = ReadOptions { isolation_level: IsolationLevel::ReadUncommitted, check_crcs: self.shared.settings.check_crcs };
+        let fetched = CompletedFetch::new(partition.topic_partition.clone(), 0, first, bytes, Vec::new(), reading);
         Ok(Some(Acquired::new((partition, node), fetched, data.acquired_records)))
     }
 
@@ -369,7 +369,7 @@ impl Driver {
             return;
         }
         let cluster = &self.shared.cluster;
-        if !cluster.take_hint(&partition.topic_partition, partition.topic_id, leader.0, leader.1) {
+        if !cluster.apply_hint(&partition.topic_partition, partition.topic_id, leader.0, leader.1) {
             cluster.expire_topic(&partition.topic_partition.topic);
         }
     }
@@ -378,7 +378,7 @@ impl Driver {
         &mut self,
         node: i32,
         session: &mut Session,
-        sent: Vec<Outgoing>,
+        sent: Vec<PendingAcks>,
         result: Result<ShareAcknowledgeResponse, ClientError>,
     ) {
         let whole = result.as_ref().map(|response| (response.error_code, response.error_message.clone()));
@@ -406,7 +406,7 @@ impl Driver {
                 outcomes.insert(key, ApiError::check(data.error_code, data.error_message));
             }
         }
-        let (again, sent): (Vec<Outgoing>, Vec<Outgoing>) = sent.into_iter().partition(|it| again.contains(&it.origin.0.key()));
+        let (again, sent): (Vec<PendingAcks>, Vec<PendingAcks>) = sent.into_iter().partition(|it| again.contains(&it.origin.0.key()));
         if !again.is_empty() {
             self.back_off(node);
             self.shared.state().outgoing.entry(node).or_default().extend(again);
@@ -414,17 +414,17 @@ impl Driver {
         self.settle_by(sent, outcomes);
     }
 
-    fn settle_all(&self, sent: Vec<Outgoing>, error: &ClientError) {
+    fn settle_all(&self, sent: Vec<PendingAcks>, error: &ClientError) {
         for outgoing in sent {
             self.shared.settle(outgoing, Err(error.clone()));
         }
     }
 
     /// Reports the outcome of each partition's acknowledgements.
-    fn settle_by(&self, sent: Vec<Outgoing>, outcomes: BTreeMap<(Uuid, i32), Result<(), ClientError>>) {
+    fn settle_by(&self, sent: Vec<PendingAcks>, outcomes: BTreeMap<(Uuid, i32), Result<(), ClientError>>) {
         for outgoing in sent {
             let outcome = outcomes.get(&outgoing.origin.0.key()).cloned();
-            let silent = || Err(ApiError::new(ErrorCode::InvalidRecordState, Some(NOT_ANSWERED.to_owned())).into());
+            let silent = || Err(ApiError::new(ErrorCode::InvalidRecordState, Some(MISSING_FROM_RESPONSE.to_owned())).into());
             self.shared.settle(outgoing, outcome.unwrap_or_else(silent));
         }
     }
@@ -445,7 +445,7 @@ impl Driver {
             self.jobs.spawn(async move {
                 let request = requests::acknowledge(&shared, FINAL_EPOCH, &merged(&sent));
                 let result = requests::send_acknowledge(&shared, node, &request).await;
-                Outcome::Acknowledged { node, session, sent, result }
+                JobResult::Acknowledged { node, session, sent, result }
             });
         }
         for lost in outgoing.into_values() {

@@ -17,16 +17,16 @@ use tokio::time::Instant;
 use super::state::Assignment;
 use super::{Phase, Shared};
 use crate::error::{ApiError, ClientError};
-use crate::group::Woken;
-use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn, refused};
+use crate::group::WakeReason;
+use crate::group::heartbeat::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, refused};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 
-/// The heartbeat interval of a member without partitions for `SETTLES_WITHIN` after joining. The
+/// The heartbeat interval of a member without partitions for `ASSIGNMENT_WAIT` after joining. The
 /// assignment follows shortly after the join, but the regular interval is several seconds.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(250);
-const SETTLES_WITHIN: Duration = Duration::from_secs(5);
+const UNASSIGNED_INTERVAL: Duration = Duration::from_millis(250);
+const ASSIGNMENT_WAIT: Duration = Duration::from_secs(5);
 
 /// Kafka's error message for a cluster without share groups.
 const NOT_SUPPORTED: &str =
@@ -36,7 +36,7 @@ struct Membership {
     shared: Arc<Shared>,
     epoch: i32,
     /// The subscription in the last heartbeat; `None` if the coordinator may not know it.
-    told: Option<BTreeSet<String>>,
+    sent_topics: Option<BTreeSet<String>>,
     /// `None` until the coordinator has sent an assignment.
     assigned: Option<Assignment>,
     joined_at: Instant,
@@ -51,7 +51,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let membership = Membership {
         shared: Arc::clone(&shared),
         epoch: JOIN_EPOCH,
-        told: None,
+        sent_topics: None,
         assigned: None,
         joined_at: Instant::now(),
         seen_poll: None,
@@ -75,12 +75,12 @@ impl HeartbeatProtocol for Membership {
     const REJOINS_AT_ONCE: bool = true;
 
     /// Waits until the consumer has a subscription and polls, or has polled since it dropped out.
-    async fn wait_outside(&mut self) -> Woken {
+    async fn wait_to_join(&mut self) -> WakeReason {
         loop {
             {
                 let state = self.shared.state();
                 if !state.subscription.is_empty() && (state.polls > 0 || state.last_poll > self.seen_poll) {
-                    return Woken::Join;
+                    return WakeReason::Join;
                 }
             }
             self.shared.group_wake.notified().await;
@@ -88,23 +88,23 @@ impl HeartbeatProtocol for Membership {
     }
 
     /// The member stays until nothing is subscribed to or nobody polls.
-    fn turn(&mut self) -> Turn<BTreeSet<String>> {
+    fn turn(&mut self) -> MemberAction<BTreeSet<String>> {
         let subscription = {
             let state = self.shared.state();
             self.idle_at = state.last_poll.filter(|_| state.polls == 0).map(|at| at + self.shared.settings.max_poll_interval);
             state.subscription.clone()
         };
         if subscription.is_empty() {
-            return Turn::Leave;
+            return MemberAction::Leave;
         }
         if self.idle_at.is_some_and(|at| at <= Instant::now()) {
             tracing::warn!(
                 "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the \
                  records: leaving the group until the next poll"
             );
-            return Turn::Leave;
+            return MemberAction::Leave;
         }
-        Turn::Stay { has_news: self.told.as_ref() != Some(&subscription), subscription }
+        MemberAction::Stay { has_changes: self.sent_topics.as_ref() != Some(&subscription), subscription }
     }
 
     fn next_turn(&self, _: Instant) -> Option<Instant> {
@@ -116,23 +116,23 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn heartbeat(&mut self, subscription: BTreeSet<String>) -> ShareGroupHeartbeatRequest {
-        let has_news = self.epoch == JOIN_EPOCH || self.told.as_ref() != Some(&subscription);
+        let has_changes = self.epoch == JOIN_EPOCH || self.sent_topics.as_ref() != Some(&subscription);
         let request = ShareGroupHeartbeatRequest {
-            rack_id: self.shared.settings.client_rack.clone().filter(|_| self.told.is_none()),
-            subscribed_topic_names: has_news.then(|| subscription.iter().cloned().collect()),
+            rack_id: self.shared.settings.client_rack.clone().filter(|_| self.sent_topics.is_none()),
+            subscribed_topic_names: has_changes.then(|| subscription.iter().cloned().collect()),
             ..self.request(self.epoch)
         };
-        self.told = Some(subscription);
+        self.sent_topics = Some(subscription);
         request
     }
 
-    fn farewell(&self) -> ShareGroupHeartbeatRequest {
+    fn final_request(&self) -> ShareGroupHeartbeatRequest {
         self.request(LEAVE_EPOCH)
     }
 
-    fn answered(&mut self, response: ShareGroupHeartbeatResponse) -> Heard {
+    fn answered(&mut self, response: ShareGroupHeartbeatResponse) -> HeartbeatOutcome {
         if response.error_code != 0 {
-            self.told = None;
+            self.sent_topics = None;
             let code = ErrorCode::from_code(response.error_code);
             return refused(code, response.error_message, &self.shared.settings.group_id, NOT_SUPPORTED);
         }
@@ -146,15 +146,15 @@ impl HeartbeatProtocol for Membership {
             self.assign(topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect());
         }
         let interval = Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));
-        let is_settling = self.assigned.as_ref().is_none_or(Assignment::is_empty) && now - self.joined_at < SETTLES_WITHIN;
-        let interval = if is_settling { interval.min(ASK_AGAIN_AFTER) } else { interval };
+        let is_settling = self.assigned.as_ref().is_none_or(Assignment::is_empty) && now - self.joined_at < ASSIGNMENT_WAIT;
+        let interval = if is_settling { interval.min(UNASSIGNED_INTERVAL) } else { interval };
         // A broker may answer with an interval of 0; that must not cause a busy loop.
-        Heard::Fine(interval.max(self.shared.cluster.backoff().pause(0)))
+        HeartbeatOutcome::Fine(interval.max(self.shared.cluster.backoff().pause(0)))
     }
 
     fn unanswered(&mut self, error: ClientError) -> ClientError {
         // The coordinator may not have the subscription, so resend it.
-        self.told = None;
+        self.sent_topics = None;
         match error.is_unsupported_version() {
             true => ApiError::new(ErrorCode::UnsupportedVersion, Some(NOT_SUPPORTED.to_owned())).into(),
             false => error,
@@ -163,7 +163,7 @@ impl HeartbeatProtocol for Membership {
 
     fn on_lost(&mut self) {
         self.epoch = JOIN_EPOCH;
-        self.told = None;
+        self.sent_topics = None;
         self.assigned = None;
         let mut state = self.shared.state();
         state.assignment.clear();

@@ -38,7 +38,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use self::settings::Settings;
-use self::state::{Outgoing, State};
+use self::state::{PendingAcks, State};
 use super::cluster::Cluster;
 use super::config::ClientConfig;
 use crate::admin::Results;
@@ -122,8 +122,8 @@ impl Shared {
     }
 
     /// Reports the outcome of acknowledgements to the callback and to waiting commits.
-    fn settle(&self, outgoing: Outgoing, outcome: Result<(), ClientError>) {
-        let Outgoing { origin, acknowledgements, settled, .. } = outgoing;
+    fn settle(&self, outgoing: PendingAcks, outcome: Result<(), ClientError>) {
+        let PendingAcks { origin, acknowledgements, settled, .. } = outgoing;
         self.state().in_flight.settled(&origin, &acknowledgements, outcome.is_ok());
         self.ready.notify_waiters();
         let partition = origin.0.topic_partition;
@@ -140,20 +140,20 @@ impl Shared {
 }
 
 /// Counts a running poll, and stops counting it when the poll ends or is dropped.
-struct Polling<'a>(&'a Shared);
+struct PollGuard<'a>(&'a Shared);
 
-impl<'a> Polling<'a> {
-    fn start(shared: &'a Shared) -> Polling<'a> {
+impl<'a> PollGuard<'a> {
+    fn start(shared: &'a Shared) -> PollGuard<'a> {
         let mut state = shared.state();
         state.polls += 1;
         state.last_poll = Some(Instant::now());
         drop(state);
         shared.group_wake.notify_one();
-        Polling(shared)
+        PollGuard(shared)
     }
 }
 
-impl Drop for Polling<'_> {
+impl Drop for PollGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state();
         state.polls -= 1;
@@ -248,7 +248,7 @@ impl ShareConsumer {
                 return Err(ShareConsumerError::InvalidState("Consumer is not subscribed to any topics."));
             }
         }
-        let _polling = Polling::start(&self.shared);
+        let _polling = PollGuard::start(&self.shared);
         loop {
             let mut ready = std::pin::pin!(self.shared.ready.notified());
             ready.as_mut().enable();
@@ -337,7 +337,7 @@ impl ShareConsumer {
         self.commit(self.deadline(), None);
     }
 
-    fn commit(&self, deadline: Instant, settled: Option<&mpsc::UnboundedSender<state::Settled>>) -> Vec<TopicPartition> {
+    fn commit(&self, deadline: Instant, settled: Option<&mpsc::UnboundedSender<state::AckResult>>) -> Vec<TopicPartition> {
         let mut state = self.shared.state();
         if !self.shared.settings.is_explicit {
             state.in_flight.accept_all();

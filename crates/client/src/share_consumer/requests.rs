@@ -25,10 +25,10 @@ const RECORD_LIMIT_VERSION: i16 = 2;
 const RECORD_LIMIT: i8 = 1;
 
 /// Acknowledgements by partition.
-pub(super) type Sent = BTreeMap<TopicIdPartition, Acknowledgements>;
+pub(super) type PartitionAcks = BTreeMap<TopicIdPartition, Acknowledgements>;
 
 /// Returns a fetch of these partitions, with acknowledgements for any partition.
-pub(super) fn fetch(shared: &Shared, session: &mut Session, partitions: BTreeSet<TopicIdPartition>, sent: &Sent) -> ShareFetchRequest {
+pub(super) fn fetch(shared: &Shared, session: &mut Session, partitions: BTreeSet<TopicIdPartition>, sent: &PartitionAcks) -> ShareFetchRequest {
     let settings = &shared.settings;
     let share_session_epoch = session.epoch();
     let changes = session.read(partitions);
@@ -80,7 +80,7 @@ pub(super) async fn send_fetch(shared: &Shared, node: i32, request: &ShareFetchR
 }
 
 /// Returns a request that only acknowledges.
-pub(super) fn acknowledge(shared: &Shared, share_session_epoch: i32, sent: &Sent) -> ShareAcknowledgeRequest {
+pub(super) fn acknowledge(shared: &Shared, share_session_epoch: i32, sent: &PartitionAcks) -> ShareAcknowledgeRequest {
     let topics = by_topic(sent.iter().map(|(it, acknowledgements)| {
         let acknowledgement_batches = acknowledgements.batches().into_iter().map(|batch| share_acknowledge_request::AcknowledgementBatch {
             first_offset: batch.first_offset,

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_names_only_what_changes() {
+    fn session_sends_only_changed_partitions() {
         let mut session = Session::default();
         let changes = session.read([partition(0, 1), partition(1, 1)].into());
         assert_eq!((changes.added.len(), changes.removed.len()), (2, 0));
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lost_session_begins_anew() {
+    fn session_restarts_only_when_lost() {
         let mut session = Session::default();
         session.read([partition(0, 1)].into());
         session.answered(ErrorCode::None);

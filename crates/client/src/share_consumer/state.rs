@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::acknowledgements::Acknowledgements;
-use super::acquired::{Acquired, Item};
+use super::acquired::{Acquired, AcquiredItem};
 use super::in_flight::{InFlight, Origin};
 use super::{ShareConsumerError, ShareRecord};
 use crate::error::ClientError;
@@ -18,15 +18,15 @@ use crate::error::ClientError;
 pub(super) type Assignment = BTreeMap<Uuid, BTreeSet<i32>>;
 
 /// The outcome of one partition's acknowledgements.
-pub(super) type Settled = (TopicPartition, Result<(), ClientError>);
+pub(super) type AckResult = (TopicPartition, Result<(), ClientError>);
 
 /// Acknowledgements that are queued for a broker or in flight.
-pub(super) struct Outgoing {
+pub(super) struct PendingAcks {
     pub(super) origin: Origin,
     pub(super) acknowledgements: Acknowledgements,
     /// The driver retries them until then.
     pub(super) deadline: Instant,
-    pub(super) settled: Option<mpsc::UnboundedSender<Settled>>,
+    pub(super) settled: Option<mpsc::UnboundedSender<AckResult>>,
 }
 
 #[derive(Default)]
@@ -42,7 +42,7 @@ pub(super) struct State {
     pub(super) acquired: VecDeque<Acquired>,
     pub(super) in_flight: InFlight,
     /// By broker.
-    pub(super) outgoing: BTreeMap<i32, Vec<Outgoing>>,
+    pub(super) outgoing: BTreeMap<i32, Vec<PendingAcks>>,
     /// The record lock duration that a broker last reported.
     pub(super) acquisition_lock_timeout: Option<Duration>,
     pub(super) errors: VecDeque<ShareConsumerError>,
@@ -57,17 +57,17 @@ impl State {
             let batch = self.in_flight.batch(&acquired.origin);
             while records.len() < max || !acquired.is_between_batches() {
                 match acquired.next() {
-                    Some(Item::Record(record)) => {
+                    Some(AcquiredItem::Record(record)) => {
                         batch.add(&record, may_renew);
                         records.push(record);
                     }
-                    Some(Item::Gap(first, last)) => batch.add_gap(first, last),
+                    Some(AcquiredItem::Gap(first, last)) => batch.add_gap(first, last),
                     // Return the valid records before the error.
-                    Some(item @ Item::Broken(..)) if !records.is_empty() => {
+                    Some(item @ AcquiredItem::Broken(..)) if !records.is_empty() => {
                         acquired.put_back(item);
                         return Ok(records);
                     }
-                    Some(Item::Broken(first, last, error)) => {
+                    Some(AcquiredItem::Broken(first, last, error)) => {
                         batch.add_broken(first, last);
                         let partition = acquired.origin.0.topic_partition.clone();
                         return Err(ShareConsumerError::Corrupt { partition, offset: first, error });
@@ -86,11 +86,11 @@ impl State {
     }
 
     /// Queues pending acknowledgements for the driver. Returns their partitions.
-    pub(super) fn send_acknowledged(&mut self, deadline: Instant, settled: Option<&mpsc::UnboundedSender<Settled>>) -> Vec<TopicPartition> {
+    pub(super) fn send_acknowledged(&mut self, deadline: Instant, settled: Option<&mpsc::UnboundedSender<AckResult>>) -> Vec<TopicPartition> {
         let mut partitions = Vec::new();
         for (origin, acknowledgements) in self.in_flight.take_acknowledged() {
             partitions.push(origin.0.topic_partition.clone());
-            let outgoing = Outgoing { acknowledgements, deadline, settled: settled.cloned(), origin };
+            let outgoing = PendingAcks { acknowledgements, deadline, settled: settled.cloned(), origin };
             self.outgoing.entry(outgoing.origin.1).or_default().push(outgoing);
         }
         partitions

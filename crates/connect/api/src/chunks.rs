@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn later_copies_leave_earlier_ones_as_they_are() {
+    fn later_copies_do_not_overwrite_earlier_ones() {
         let texts: Vec<Vec<u8>> = (0..2 * MAX_SHARED_BYTES).step_by(13).map(|length| vec![length as u8; length]).collect();
         let (mut chunks, mut buffer) = (Chunks::default(), Vec::new());
         let mut copies = Vec::new();

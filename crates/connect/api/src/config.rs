@@ -23,7 +23,7 @@ pub enum Importance {
 
 /// The definition of a config key, as the worker reads it.
 #[derive(Clone, Debug)]
-pub struct KeyFacts {
+pub struct KeySpec {
     pub name: &'static str,
     pub ty: ConfigType,
     pub doc: &'static str,
@@ -38,12 +38,12 @@ pub struct KeyFacts {
 /// A key of a config. Without a default or [`ConfigKey::required`], it may be absent. The value of a
 /// key of the type `Password` is never shown.
 #[derive(Clone, Debug)]
-pub struct ConfigKey(KeyFacts);
+pub struct ConfigKey(KeySpec);
 
 impl ConfigKey {
     pub const fn new(name: &'static str, ty: ConfigType, doc: &'static str) -> ConfigKey {
         let (importance, validator) = (Importance::Medium, Validator::Any);
-        ConfigKey(KeyFacts { name, ty, doc, default: None, required: false, importance, validator, fixed: None })
+        ConfigKey(KeySpec { name, ty, doc, default: None, required: false, importance, validator, fixed: None })
     }
 
     pub const fn default(mut self, text: &'static str) -> ConfigKey {
@@ -92,7 +92,7 @@ impl ConfigKey {
     }
 
     #[doc(hidden)]
-    pub fn facts(&self) -> &KeyFacts {
+    pub fn facts(&self) -> &KeySpec {
         &self.0
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display};
 
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
 /// One way in which the copy of a table or column differs from its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,12 +16,12 @@ pub struct Discrepancy {
     /// What happened. Contains no table name, column name or user data.
     pub problem: String,
     /// The setting or command that prevents the problem or repairs the copy.
-    pub cure: String,
+    pub suggested_fix: String,
 }
 
 impl Discrepancy {
-    pub fn new(kind: &'static str, table: impl Display, problem: impl Into<String>, cure: impl Into<String>) -> Discrepancy {
-        Discrepancy { kind, table: table.to_string(), column: None, problem: problem.into(), cure: cure.into() }
+    pub fn new(kind: &'static str, table: impl Display, problem: impl Into<String>, suggested_fix: impl Into<String>) -> Discrepancy {
+        Discrepancy { kind, table: table.to_string(), column: None, problem: problem.into(), suggested_fix: suggested_fix.into() }
     }
 
     pub fn in_column(self, column: impl Into<String>) -> Discrepancy {
@@ -32,9 +32,9 @@ impl Discrepancy {
 /// One line, as in `public.plans.lasts: a month has become 30.4375 days; set …`.
 impl Display for Discrepancy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Discrepancy { table, column, problem, cure, .. } = self;
+        let Discrepancy { table, column, problem, suggested_fix, .. } = self;
         let dot = if column.is_some() { "." } else { "" };
-        f.write_str(&inert::line(&format!("{table}{dot}{}: {problem}; {cure}", column.as_deref().unwrap_or_default())))
+        f.write_str(&escape::line(&format!("{table}{dot}{}: {problem}; {suggested_fix}", column.as_deref().unwrap_or_default())))
     }
 }
 

@@ -43,11 +43,11 @@ pub use stages::{Converter, HeaderConverter, Predicate, Transformation};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::chunks::Chunks;
-    pub use crate::config::KeyFacts;
+    pub use crate::config::KeySpec;
     pub use crate::gauges::{Gauge, GaugeSlot, Gauges, Report};
     pub use crate::ledger::{Discrepancy, Ledger};
     pub use crate::near_miss::near_miss;
     pub use crate::nulls::{has_both_null_and_default, is_envelope, nulls_with_defaults, replaced_null, row_of, table_of};
-    pub use crate::plugin::{Factory, PluginFacts};
+    pub use crate::plugin::{Factory, PluginSpec};
     pub use crate::snapshots::{SnapshotProgress, SnapshotRequest, Snapshots};
 }

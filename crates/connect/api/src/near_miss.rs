@@ -9,7 +9,7 @@ const MAX_DROPPED: usize = 2;
 /// Returns the key from which `name` differs by one typo, or only in letter case and separators.
 pub fn near_miss<'a>(name: &str, keys: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let name = plain(name);
-    keys.into_iter().filter_map(|key| Some((slip(&name, &plain(key))?, key))).min_by_key(|(size, _)| *size).map(|(_, key)| key)
+    keys.into_iter().filter_map(|key| Some((typo_distance(&name, &plain(key))?, key))).min_by_key(|(size, _)| *size).map(|(_, key)| key)
 }
 
 fn plain(name: &str) -> Vec<u8> {
@@ -17,7 +17,7 @@ fn plain(name: &str) -> Vec<u8> {
 }
 
 /// Returns the number of differing characters if two names differ by a single typo.
-fn slip(a: &[u8], b: &[u8]) -> Option<usize> {
+fn typo_distance(a: &[u8], b: &[u8]) -> Option<usize> {
     let before = a.iter().zip(b).take_while(|(a, b)| a == b).count();
     let (a, b) = (&a[before..], &b[before..]);
     let after = a.iter().rev().zip(b.iter().rev()).take_while(|(a, b)| a == b).count();
@@ -36,14 +36,14 @@ mod tests {
     const KEYS: [&str; 5] = ["tasks.max", "database.user", "database.server.id", "topics.exclude", "topics"];
 
     #[test]
-    fn a_slip_is_a_near_miss() {
+    fn a_typo_is_a_near_miss() {
         for name in ["task.max", "tasks.maxx", "tasks.mxa", "tasks.mex", "tasksmax", "TASKS_MAX", "tasks-max", "tasks.max ", "tas.max"] {
             assert_eq!(near_miss(name, KEYS), Some("tasks.max"), "{name}");
         }
     }
 
     #[test]
-    fn another_word_is_not() {
+    fn a_different_word_is_not_a_typo() {
         for name in ["database.useSSL", "database.server.name", "topics.include", "clusters", "é", ""] {
             assert_eq!(near_miss(name, KEYS), None, "{name}");
         }

@@ -24,7 +24,7 @@ pub enum Factory {
 
 /// A plugin's names, config definition and factory, as the worker reads them.
 #[derive(Clone)]
-pub struct PluginFacts {
+pub struct PluginSpec {
     pub class: &'static str,
     pub aliases: &'static [&'static str],
     pub config_def: fn() -> ConfigDef,
@@ -34,11 +34,11 @@ pub struct PluginFacts {
 /// A connector, converter, transform or predicate under its class name. As in Java, a config may
 /// also name it without the package, and a connector or converter without that last word.
 #[derive(Clone)]
-pub struct Plugin(PluginFacts);
+pub struct Plugin(PluginSpec);
 
 impl Plugin {
     fn new(class: &'static str, config_def: fn() -> ConfigDef, factory: Factory) -> Plugin {
-        Plugin(PluginFacts { class, aliases: &[], config_def, factory })
+        Plugin(PluginSpec { class, aliases: &[], config_def, factory })
     }
 
     pub fn source(
@@ -81,7 +81,7 @@ impl Plugin {
     }
 
     #[doc(hidden)]
-    pub fn facts(&self) -> &PluginFacts {
+    pub fn facts(&self) -> &PluginSpec {
         &self.0
     }
 }

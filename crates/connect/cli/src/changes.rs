@@ -13,7 +13,7 @@ use ottla_cli::profile;
 use ottla_cli::session::Session;
 use ottla_connect_rest::bodies::NewConnector;
 use ottla_connect_rest::encoded;
-use ottla_wire::common::inert::line;
+use ottla_wire::common::escape::line;
 use serde_json::{Value, json};
 
 use crate::client::{Client, items, path_of, text};

@@ -6,18 +6,18 @@
 use hyper::Method;
 use ottla_cli::args::listed;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{self, Cut, Format, TableCell, Tone, print_json};
+use ottla_cli::output::{self, Elide, Format, TableCell, Tone, print_json};
 use ottla_cli::session::Session;
 use ottla_connect_api::Properties;
-use ottla_connect_rest::{Fit, encoded};
+use ottla_connect_rest::{ConfigCompat, encoded};
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::client::{Client, items, path_of, text};
-use crate::explained::Explained;
+use crate::detail_table::DetailTable;
 
 /// Checks each connector config for compatibility with this program.
-pub type Judge = Box<dyn FnOnce(&[Properties]) -> anyhow::Result<Vec<Fit>>>;
+pub type CompatCheck = Box<dyn FnOnce(&[Properties]) -> anyhow::Result<Vec<ConfigCompat>>>;
 
 /// Maps a class name fragment to the manual page on that connector. The first match wins.
 const PAGES: [(&str, &str); 17] = [
@@ -41,54 +41,54 @@ const PAGES: [(&str, &str); 17] = [
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Runs {
+enum RunMode {
     Natively,
     AsJar,
     Not,
 }
 
-impl Runs {
+impl RunMode {
     fn name(self) -> &'static str {
         match self {
-            Runs::Natively => "native",
-            Runs::AsJar => "jar",
-            Runs::Not => "cannot",
+            RunMode::Natively => "native",
+            RunMode::AsJar => "jar",
+            RunMode::Not => "cannot",
         }
     }
 
     fn tone(self) -> Tone {
         match self {
-            Runs::Natively => Tone::Good,
-            Runs::AsJar => Tone::Warning,
-            Runs::Not => Tone::Bad,
+            RunMode::Natively => Tone::Good,
+            RunMode::AsJar => Tone::Warning,
+            RunMode::Not => Tone::Bad,
         }
     }
 }
 
-struct Verdict<'a> {
+struct CompatReport<'a> {
     name: &'a str,
     class: &'a str,
-    runs: Runs,
+    runs: RunMode,
     /// Why it does not run natively.
     reasons: Vec<String>,
     differences: Vec<String>,
     page: Option<String>,
 }
 
-pub(crate) async fn run(session: &mut Session, client: &Client, judge: Judge) -> anyhow::Result<Exit> {
+pub(crate) async fn run(session: &mut Session, client: &Client, judge: CompatCheck) -> anyhow::Result<Exit> {
     let (names, configs) = connectors(client).await?;
     let mut verdicts = Vec::new();
     for ((name, config), fit) in names.iter().zip(&configs).zip(judge(&configs)?) {
         verdicts.push(verdict(client, name, config, fit).await?);
     }
     if session.format() == Format::Json {
-        print_json(session, &verdicts.iter().map(Verdict::to_json).collect::<Value>())?;
+        print_json(session, &verdicts.iter().map(CompatReport::to_json).collect::<Value>())?;
     } else if verdicts.is_empty() {
         session.warn(format_args!("{} has no connectors", client.url));
     } else {
         table(session, &verdicts).print(session)?;
     }
-    Ok(if verdicts.iter().any(|it| it.runs == Runs::Not) { Exit::FAILURE } else { Exit::SUCCESS })
+    Ok(if verdicts.iter().any(|it| it.runs == RunMode::Not) { Exit::FAILURE } else { Exit::SUCCESS })
 }
 
 async fn connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Properties>)> {
@@ -112,15 +112,15 @@ async fn connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Propert
     Ok((names, configs))
 }
 
-async fn verdict<'a>(client: &Client, name: &'a str, config: &'a Properties, fit: Fit) -> anyhow::Result<Verdict<'a>> {
+async fn verdict<'a>(client: &Client, name: &'a str, config: &'a Properties, fit: ConfigCompat) -> anyhow::Result<CompatReport<'a>> {
     let class = config.get("connector.class").map_or("", |class| class.trim());
-    let Fit { mut lacking, errors: mut reasons, differences } = fit;
+    let ConfigCompat { mut lacking, errors: mut reasons, differences } = fit;
     // ottla has a different default, so validation does not catch this.
     if class.ends_with("PostgresConnector") && !config.contains_key("plugin.name") {
         reasons.push("Without plugin.name, Debezium's slot uses decoderbufs; ottla needs one with pgoutput.".to_owned());
     }
     if lacking.is_empty() && reasons.is_empty() {
-        return Ok(Verdict { name, class, runs: Runs::Natively, reasons, differences, page: page_of(class) });
+        return Ok(CompatReport { name, class, runs: RunMode::Natively, reasons, differences, page: page_of(class) });
     }
     reasons.extend((!lacking.is_empty()).then(|| format!("ottla lacks {}.", listed(&lacking, "and"))));
     lacking.retain(|other| other != class);
@@ -130,9 +130,9 @@ async fn verdict<'a>(client: &Client, name: &'a str, config: &'a Properties, fit
             missing.push(needed);
         }
     }
-    let runs = if missing.is_empty() { Runs::AsJar } else { Runs::Not };
-    reasons.extend((runs == Runs::Not).then(|| format!("The cluster has no jar with {}.", listed(missing, "or"))));
-    Ok(Verdict { name, class, runs, reasons, differences: Vec::new(), page: None })
+    let runs = if missing.is_empty() { RunMode::AsJar } else { RunMode::Not };
+    reasons.extend((runs == RunMode::Not).then(|| format!("The cluster has no jar with {}.", listed(missing, "or"))));
+    Ok(CompatReport { name, class, runs, reasons, differences: Vec::new(), page: None })
 }
 
 /// Before Kafka 3.2 a worker describes no plugin, so there a stored config counts as proof.
@@ -146,16 +146,16 @@ fn page_of(class: &str) -> Option<String> {
     PAGES.iter().find(|(part, _)| class.contains(&part.to_ascii_lowercase())).map(|(_, page)| format!("docs/connect/{page}.md"))
 }
 
-impl Verdict<'_> {
+impl CompatReport<'_> {
     fn to_json(&self) -> Value {
         json!({"name": self.name, "class": self.class, "runs": self.runs.name(), "reasons": self.reasons,
                "differences": self.differences, "page": self.page})
     }
 }
 
-fn table(session: &Session, verdicts: &[Verdict<'_>]) -> Explained {
-    let columns = [output::text("CONNECTOR").cut(Cut::Middle), output::text("CLASS").cut(Cut::Front), output::text("RUNS")];
-    let mut table = Explained::new(session, &columns, "NOTES");
+fn table(session: &Session, verdicts: &[CompatReport<'_>]) -> DetailTable {
+    let columns = [output::text("CONNECTOR").cut(Elide::Middle), output::text("CLASS").cut(Elide::Front), output::text("RUNS")];
+    let mut table = DetailTable::new(session, &columns, "NOTES");
     for it in verdicts {
         let page = it.page.as_ref().map(|page| format!("The connector's differences are in {page}."));
         let notes: Vec<&str> = it.reasons.iter().chain(&it.differences).chain(&page).map(String::as_str).collect();

@@ -23,8 +23,8 @@ use tokio::time::{Instant, sleep};
 
 /// A worker gives up after 90 seconds, and then says why.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
-const REBALANCE_PATIENCE: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(200);
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 pub(crate) struct Client {
     http: HttpClient,
@@ -32,7 +32,7 @@ pub(crate) struct Client {
     pub(crate) url: String,
     is_default: bool,
     authorization: Option<String>,
-    patience: Duration,
+    max_wait: Duration,
 }
 
 /// Returns the path of a connector, or of something below it.
@@ -90,8 +90,8 @@ impl Client {
             ..usual
         };
         session.set_cluster(Some(&url));
-        let patience = limit.unwrap_or(REBALANCE_PATIENCE);
-        Ok(Client { http: HttpClient::new(tls, limits), url, is_default: given.is_none(), authorization, patience })
+        let max_wait = limit.unwrap_or(REBALANCE_TIMEOUT);
+        Ok(Client { http: HttpClient::new(tls, limits), url, is_default: given.is_none(), authorization, max_wait })
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Value, Failure> {
@@ -167,10 +167,10 @@ impl Client {
             let body = body.unwrap_or_default();
             // Kafka 4 answers some reads during a rebalance with 500.
             let is_conflict = status == StatusCode::CONFLICT || text(&body["message"]).ends_with("a rebalance is expected");
-            if !is_conflict || text(&body["message"]).contains("already exists") || began.elapsed() >= self.patience {
+            if !is_conflict || text(&body["message"]).contains("already exists") || began.elapsed() >= self.max_wait {
                 return Ok((status, body));
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
     }
 

@@ -16,7 +16,7 @@ use crate::client::{Client, text};
 use crate::subscription::Subscription;
 
 /// Short, because the states are useful without the lag, especially when the brokers are down.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Adds the lag of each sink to `lags`, as far as it gets. `sinks` are answers to `GET /connectors/NAME`.
 pub(crate) async fn measure(
@@ -26,7 +26,7 @@ pub(crate) async fn measure(
     sinks: &[&Value],
     lags: &mut BTreeMap<String, i64>,
 ) -> anyhow::Result<()> {
-    let (config, limit) = (admin_config(session, options, None)?, session.wait_limit().unwrap_or(PATIENCE));
+    let (config, limit) = (admin_config(session, options, None)?, session.wait_limit().unwrap_or(TIMEOUT));
     let late = |_| anyhow!("the brokers have not answered within {} ms", limit.as_millis());
     let admin = tokio::time::timeout(limit, Admin::connect(&config)).await.map_err(late)??;
     client.check_cluster(admin.cluster().metadata().cluster_id.as_deref()).await?;

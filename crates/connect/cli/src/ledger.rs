@@ -3,7 +3,7 @@
 use hyper::Method;
 use ottla_cli::args::{Options, listed};
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{self, Cut, Format, or_missing, print_json};
+use ottla_cli::output::{self, Elide, Format, or_missing, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::time::local_text;
 use ottla_connect_rest::encoded;
@@ -11,25 +11,25 @@ use serde_json::{Value, json};
 
 use crate::changes::{check_profiles, say};
 use crate::client::{Client, items, path_of, text};
-use crate::explained::Explained;
+use crate::detail_table::DetailTable;
 
 pub fn ledger_of(status: &Value) -> &[Value] {
     items(&status["connector"]["ledger"])
 }
 
 /// Formats an entry's first or last occurrence as its offset, or else its time.
-fn sighting(json: &Value) -> String {
+fn occurrence(json: &Value) -> String {
     json["offset"].as_str().map_or_else(|| or_missing(&json["timestamp"].as_i64().map(local_text)), str::to_owned)
 }
 
-pub(crate) fn table<'a>(session: &Session, entries: impl Iterator<Item = (&'a str, &'a Value)>) -> Explained {
-    let names = ["CONNECTOR", "TABLE", "COLUMN"].map(|heading| output::text(heading).cut(Cut::Middle));
+pub(crate) fn table<'a>(session: &Session, entries: impl Iterator<Item = (&'a str, &'a Value)>) -> DetailTable {
+    let names = ["CONNECTOR", "TABLE", "COLUMN"].map(|heading| output::text(heading).cut(Elide::Middle));
     let cases = [output::number("COUNT"), output::text("FIRST").optional(), output::text("LAST").optional()];
-    let mut table = Explained::new(session, &[names, cases].concat(), "PROBLEM");
+    let mut table = DetailTable::new(session, &[names, cases].concat(), "PROBLEM");
     for (connector, it) in entries {
         let (column, count) = (or_missing(&it["column"].as_str()), or_missing(&it["count"].as_u64()));
         let mut cells = vec![connector.into(), text(&it["table"]).into(), column.into(), count.into()];
-        cells.extend(["first", "last"].map(|end| sighting(&it[end]).into()));
+        cells.extend(["first", "last"].map(|end| occurrence(&it[end]).into()));
         table.row(cells, Some(format!("{}; {}", text(&it["problem"]), text(&it["cure"]))));
     }
     table

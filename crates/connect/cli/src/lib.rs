@@ -11,7 +11,7 @@ mod changes;
 mod check;
 mod client;
 mod dead_letters;
-mod explained;
+mod detail_table;
 mod lag;
 mod ledger;
 mod moving;
@@ -30,7 +30,7 @@ use ottla_cli::help::{help, version};
 use ottla_cli::session::{Session, runtime};
 
 pub use self::changes::connectors_of;
-pub use self::check::Judge;
+pub use self::check::CompatCheck;
 use self::client::Client;
 pub use self::options::command;
 
@@ -38,10 +38,10 @@ pub use self::options::command;
 #[doc(hidden)]
 pub mod internal {
     pub use ottla_connect_rest::encoded;
-    pub use ottla_connect_rest::secrets::{has_only_references, is_named_as_secret, says_where, without_logins};
+    pub use ottla_connect_rest::secrets::{has_only_references, is_named_as_secret, is_connection_key, mask_url_passwords};
     pub use ottla_connect_rest::stored_secrets::without_stored_secrets;
 
-    pub use crate::dead_letters::{CONSUMER_PROPERTIES, Cause, Queue, Resending, causes, dead_letter_topic};
+    pub use crate::dead_letters::{CONSUMER_PROPERTIES, Cause, Queue, ResendJob, causes, dead_letter_topic};
     pub use crate::ledger::ledger_of;
     pub use crate::snapshots::snapshots_of;
     pub use crate::status::{cause, state_of};
@@ -52,13 +52,13 @@ pub mod internal {
 pub type Worker = Box<dyn FnOnce(&mut Session, &Options, bool) -> anyhow::Result<Exit>>;
 
 /// Runs the command with the arguments after its name. `program` is what messages call it.
-pub fn main(program: &str, words: Vec<OsString>, worker: Worker, judge: Judge) -> ExitCode {
+pub fn main(program: &str, words: Vec<OsString>, worker: Worker, judge: CompatCheck) -> ExitCode {
     let mut session = Session::of_process(program.to_owned(), Exit(2));
     let result = run(&mut session, words, worker, judge);
     session.conclude(result).into()
 }
 
-fn run(session: &mut Session, words: Vec<OsString>, worker: Worker, judge: Judge) -> anyhow::Result<Exit> {
+fn run(session: &mut Session, words: Vec<OsString>, worker: Worker, judge: CompatCheck) -> anyhow::Result<Exit> {
     let words = args::utf8(words)?;
     session.hide_secrets_of(&words);
     let options = Options::parse(command(), &words, false)?;
@@ -76,20 +76,20 @@ fn run(session: &mut Session, words: Vec<OsString>, worker: Worker, judge: Judge
     }
     let Some((action, operands)) = options::action(&options)? else { return worker(session, &options, like_kafka) };
     ottla_security::allow_commands();
-    session.limit_waits(options.wait_limit()?);
+    session.set_wait_limit(options.wait_limit()?);
     session.log_to_stderr();
     let client = Client::new(session, &options, operands.first().filter(|_| action == "check"))?;
     let runtime = runtime()?;
     let result = match action {
         "check" => runtime.block_on(check::run(session, &client, judge)),
-        _ => runtime.block_on(act(session, &options, &client, action, operands)),
+        _ => runtime.block_on(run_action(session, &options, &client, action, operands)),
     };
     runtime.shutdown_background();
     result
 }
 
 /// Runs an action. Its required operands have already been checked.
-async fn act(session: &mut Session, options: &Options, client: &Client, action: &str, operands: &[String]) -> anyhow::Result<Exit> {
+async fn run_action(session: &mut Session, options: &Options, client: &Client, action: &str, operands: &[String]) -> anyhow::Result<Exit> {
     match action {
         "status" => status::run(session, options, client, operands).await,
         "show" => changes::show(session, client, &operands[0]).await,

@@ -118,7 +118,7 @@ pub(crate) fn action(options: &Options) -> Result<Option<(&'static str, &[String
             let hint = near.map_or_else(|| format!("there are {}", args::listed(names(), "and")), |near| format!("did you mean '{near}'?"));
             return Err(Usage(format!("'{word}' is neither an action nor a file; {hint}")));
         }
-        return refuse_others(options, "a worker", &WORKER_FLAGS).map(|()| None);
+        return reject_other_flags(options, "a worker", &WORKER_FLAGS).map(|()| None);
     };
     let (operands, usage) = (&words[1..], format!("ottla connect {} {}", action.name, action.operands));
     let names: Vec<&str> = action.operands.split(' ').collect();
@@ -131,11 +131,11 @@ pub(crate) fn action(options: &Options) -> Result<Option<(&'static str, &[String
     if let Some(extra) = operands.get(1).filter(|_| !action.operands.contains("...")) {
         return Err(Usage(format!("unexpected argument '{extra}': {usage}")));
     }
-    refuse_others(options, action.name, &[action.flags, &CLIENT_FLAGS].concat())?;
+    reject_other_flags(options, action.name, &[action.flags, &CLIENT_FLAGS].concat())?;
     Ok(Some((action.name, operands)))
 }
 
-fn refuse_others(options: &Options, what: &str, own: &[&str]) -> Result<(), Usage> {
+fn reject_other_flags(options: &Options, what: &str, own: &[&str]) -> Result<(), Usage> {
     let mut all = ACTIONS.iter().flat_map(|action| action.flags).chain(&CLIENT_FLAGS).chain(&WORKER_FLAGS);
     match all.find(|flag| !own.contains(flag) && options.has(flag)) {
         Some(&"wait-limit") => Err(Usage(format!("{what} does not take --timeout"))),

@@ -1,7 +1,7 @@
 //! `ottla connect plugins`: the classes that a worker has, or the keys of one.
 
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{self, Cut, Format, MISSING, Table, TableCell, Tone, print_json};
+use ottla_cli::output::{self, Elide, Format, MISSING, Table, TableCell, Tone, print_json};
 use ottla_cli::session::Session;
 use ottla_connect_rest::encoded;
 use serde_json::Value;
@@ -25,7 +25,7 @@ pub(crate) async fn run(session: &mut Session, client: &Client, class: Option<&S
 }
 
 fn classes(plugins: &[Value]) -> Table {
-    let mut table = Table::new([output::text("TYPE"), output::text("CLASS").cut(Cut::Front)]);
+    let mut table = Table::new([output::text("TYPE"), output::text("CLASS").cut(Elide::Front)]);
     for plugin in plugins {
         table.row([text(&plugin["type"]).into(), text(&plugin["class"]).into()]);
     }

@@ -4,28 +4,28 @@ use std::time::Duration;
 
 use hyper::Method;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{self, Cut, Format, or_missing, print_json};
+use ottla_cli::output::{self, Elide, Format, or_missing, print_json};
 use ottla_cli::session::Session;
 use ottla_connect_rest::encoded;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::changes::{check_profiles, say};
 use crate::client::{Client, items, path_of, text};
-use crate::explained::Explained;
+use crate::detail_table::DetailTable;
 
 /// How long the command waits for the task to take up a request, which stays stored regardless.
-const PATIENCE: Duration = Duration::from_secs(20);
-const PAUSE: Duration = Duration::from_millis(200);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub fn snapshots_of(status: &Value) -> &[Value] {
     items(&status["snapshots"])
 }
 
-pub(crate) fn table<'a>(session: &Session, snapshots: impl Iterator<Item = (&'a str, &'a Value)>) -> Explained {
-    let [connector, name] = ["CONNECTOR", "SNAPSHOT"].map(|heading| output::text(heading).cut(Cut::Middle));
-    let mut table = Explained::new(session, &[connector, name, output::text("STATE"), output::number("ROWS")], "ERROR");
+pub(crate) fn table<'a>(session: &Session, snapshots: impl Iterator<Item = (&'a str, &'a Value)>) -> DetailTable {
+    let [connector, name] = ["CONNECTOR", "SNAPSHOT"].map(|heading| output::text(heading).cut(Elide::Middle));
+    let mut table = DetailTable::new(session, &[connector, name, output::text("STATE"), output::number("ROWS")], "ERROR");
     for (connector, it) in snapshots {
         let cells = vec![connector.into(), text(&it["table"]).into(), text(&it["state"]).into(), or_missing(&it["rows"].as_u64()).into()];
         table.row(cells, it["error"].as_str().map(str::to_owned));
@@ -74,10 +74,10 @@ pub(crate) async fn run(session: &mut Session, client: &Client, name: &str, tabl
         }
         let is_running = items(&status["tasks"]).iter().any(|task| task["state"] == "RUNNING");
         let is_taken = requests.iter().all(|it| it["state"] != "WAITING") || all.iter().any(|it| it["state"] == "RUNNING");
-        if is_taken || !is_running || began.elapsed() >= PATIENCE {
+        if is_taken || !is_running || began.elapsed() >= START_TIMEOUT {
             break is_running;
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     };
     report(session, name, &requests, is_running)
 }
@@ -102,7 +102,7 @@ fn report(session: &mut Session, name: &str, requests: &[Value], is_running: boo
         return Err(Failure::new(failures.join("; ")).into());
     }
     if !session.quiet() && requests.iter().any(|it| it["state"] != "DONE") {
-        session.warn(format_args!("to follow it: ottla connect status {}", inert::shell_word(name)));
+        session.warn(format_args!("to follow it: ottla connect status {}", escape::shell_word(name)));
     }
     Ok(Exit::SUCCESS)
 }

@@ -5,15 +5,15 @@ use std::io::Write;
 
 use ottla_cli::args::{Options, listed};
 use ottla_cli::exit::{Exit, one_line};
-use ottla_cli::output::{self, Cut, Format, MISSING, Table, TableCell, Tone, or_missing, print_json};
+use ottla_cli::output::{self, Elide, Format, MISSING, Table, TableCell, Tone, or_missing, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::time::local_text;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::client::{Client, items, path_of, text};
-use crate::explained::Explained;
+use crate::detail_table::DetailTable;
 use crate::{lag, ledger, snapshots};
 
 /// Most urgent first. A connector is shown with the first state that it or a task is in.
@@ -162,7 +162,7 @@ fn show_ledgers(session: &mut Session, connectors: &[Connector], are_named: bool
         let place = |entry: &Value| [&entry["table"], &entry["column"]].into_iter().filter_map(Value::as_str).collect::<Vec<_>>().join(".");
         let mut places: Vec<String> = entries.iter().take(NAMED_ENTRIES).map(place).collect();
         places.extend((entries.len() > NAMED_ENTRIES).then(|| format!("{} more", entries.len() - NAMED_ENTRIES)));
-        let (places, word) = (listed(&places, "and"), inert::shell_word(name));
+        let (places, word) = (listed(&places, "and"), escape::shell_word(name));
         session.warn(format_args!("'{name}' has changed or missed data in {places}; see ottla connect ledger {word}"));
     }
     for (name, snapshot) in of_all(snapshots::snapshots_of).filter(|(_, it)| are_named || it["state"] == "RUNNING") {
@@ -172,10 +172,10 @@ fn show_ledgers(session: &mut Session, connectors: &[Connector], are_named: bool
     Ok(())
 }
 
-fn overview(session: &Session, connectors: &[Connector], lags: &BTreeMap<String, i64>) -> Explained {
-    let name = output::text("CONNECTOR").cut(Cut::Middle);
+fn overview(session: &Session, connectors: &[Connector], lags: &BTreeMap<String, i64>) -> DetailTable {
+    let name = output::text("CONNECTOR").cut(Elide::Middle);
     let columns = [name, output::text("TYPE").optional(), output::text("STATE"), output::number("TASKS"), output::number("LAG")];
-    let mut table = Explained::new(session, &columns, "LAST ERROR");
+    let mut table = DetailTable::new(session, &columns, "LAST ERROR");
     for it in connectors {
         let running = it.tasks().iter().filter(|task| task["state"] == "RUNNING").count();
         let tasks = format!("{running}/{}", it.tasks().len().max(items(&it.info["tasks"]).len()));
@@ -185,9 +185,9 @@ fn overview(session: &Session, connectors: &[Connector], lags: &BTreeMap<String,
     table
 }
 
-fn details(session: &Session, connectors: &[Connector]) -> Explained {
-    let columns = [output::text("CONNECTOR").cut(Cut::Middle), output::number("TASK"), output::text("STATE"), output::text("WORKER")];
-    let mut table = Explained::new(session, &columns, "LAST ERROR");
+fn details(session: &Session, connectors: &[Connector]) -> DetailTable {
+    let columns = [output::text("CONNECTOR").cut(Elide::Middle), output::number("TASK"), output::text("STATE"), output::text("WORKER")];
+    let mut table = DetailTable::new(session, &columns, "LAST ERROR");
     for it in connectors {
         for part in it.parts().filter(|part| !part.is_null()) {
             let (task, state) = (or_missing(&part["id"].as_i64()), state_cell(text(&part["state"])));
@@ -200,7 +200,7 @@ fn details(session: &Session, connectors: &[Connector]) -> Explained {
 }
 
 fn progress(connectors: &[Connector]) -> Table {
-    let name = output::text("CONNECTOR").cut(Cut::Middle);
+    let name = output::text("CONNECTOR").cut(Elide::Middle);
     let mut table =
         Table::new([name, output::number("TASK"), output::number("LAG"), output::text("LAST RECORD"), output::text("LAST COMMIT")]);
     for it in connectors {

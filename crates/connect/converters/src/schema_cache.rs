@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_freed_address_gives_no_stale_answer_and_the_cache_stays_small() {
+    fn cache_is_bounded_and_safe_against_pointer_reuse() {
         let mut cache = SchemaCache::new(4);
         for scale in 0..100 {
             let schema = Arc::new(Schema::decimal(scale));

@@ -4,7 +4,7 @@
 
 use ottla_connect_api::{Bytes, Config, ConfigKey, ConfigType, ConnectError, Data, HeaderConverter, Importance, Result};
 use ottla_connect_api::{Schema, SchemaRef, Type, Value};
-use ottla_data::fit::java_class;
+use ottla_data::validation::java_class;
 
 pub(crate) const STRING_KEYS: &[ConfigKey] = &[ConfigKey::new("converter.encoding", ConfigType::String, "The character set of the bytes.")
     .default("UTF-8")

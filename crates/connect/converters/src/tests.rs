@@ -36,7 +36,7 @@ fn plain(data: &Data, style: Style) -> String {
 
 /// tests/interop/connect_formats.py records the file. Each character in it stands for a byte.
 #[test]
-fn converters_give_the_bytes_and_errors_of_javas() {
+fn converter_output_and_errors_match_java() {
     let golden = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/golden/connect/converters.jsonl")).unwrap();
     let mut wrong = Vec::new();
     for line in golden.lines() {
@@ -149,7 +149,7 @@ fn any_json() -> impl Strategy<Value = serde_json::Value> {
 }
 
 #[test]
-fn a_float_that_json_lacks_comes_back() {
+fn non_finite_floats_round_trip() {
     for number in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
         let (data, mut converter) = (Data::new(Schema::new(Type::Float64), number), json_converter());
         let bytes = converter.encode(&data).unwrap();
@@ -159,7 +159,7 @@ fn a_float_that_json_lacks_comes_back() {
 
 proptest! {
     #[test]
-    fn json_means_what_it_means_to_serde(document in any_json()) {
+    fn json_parsing_matches_serde(document in any_json()) {
         let written = plain(&Data::schemaless(read_plain(format!("{document:#}").as_bytes()).unwrap()), Style::default());
         prop_assert_eq!(read_plain(written.as_bytes()), read_plain(document.to_string().as_bytes()));
         prop_assert_eq!(serde_json::from_str::<serde_json::Value>(&written).unwrap(), document);
@@ -175,7 +175,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_panics(text in r#"(\{"schema":)?([\[\]{}:,"\\ 019.eé-]|null|true|\\ud83d|"payload"|2020-01-01){0,16}"#) {
+    fn arbitrary_input_never_panics(text in r#"(\{"schema":)?([\[\]{}:,"\\ 019.eé-]|null|true|\\ud83d|"payload"|2020-01-01){0,16}"#) {
         let _ = (decode(&mut *json_converter(), &text), read_plain(text.as_bytes()));
         values::convert_to_string(&values::parse_string(&text).value);
     }
@@ -192,7 +192,7 @@ fn only_the_bytes_of_the_first_json_value_must_be_text() {
 }
 
 #[tokio::test]
-async fn a_negative_zero_that_loses_its_sign_is_for_the_ledger() {
+async fn a_lost_negative_zero_is_recorded_in_the_ledger() {
     use ottla_connect_api::{ConfigDef, Converter, Properties};
 
     let config = ConfigDef::new(crate::json::KEYS).parse(&Properties::new()).unwrap();

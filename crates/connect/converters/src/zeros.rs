@@ -11,8 +11,8 @@ pub(crate) fn lost_signs(topic: &str, json: &Json<'_>, value: &Value, found: &mu
     let Some(row) = row_of(value) else { return };
     for (cell, field) in row.values().iter().zip(row.schema().fields()).filter(|(cell, _)| has_zero(cell)) {
         if given_row(json, value).and_then(|given| given.get(&field.name)).is_some_and(|given| has_lost_sign(given, cell)) {
-            let cure = "if the sign matters, use AvroConverter for the topic and send those rows again";
-            let discrepancy = Discrepancy::new("negative-zero", table_of(value, topic), "JsonConverter has read -0 as 0", cure);
+            let suggested_fix = "if the sign matters, use AvroConverter for the topic and send those rows again";
+            let discrepancy = Discrepancy::new("negative-zero", table_of(value, topic), "JsonConverter has read -0 as 0", suggested_fix);
             found.push(discrepancy.in_column(&field.name));
         }
     }

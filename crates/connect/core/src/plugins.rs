@@ -5,7 +5,7 @@
 use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt;
-use ottla_connect_api::internal::{Factory, PluginFacts};
+use ottla_connect_api::internal::{Factory, PluginSpec};
 use ottla_connect_api::{ConnectError, Plugin, Properties, Result};
 use ottla_wire::common::suggest::closest;
 use ottla_wire::internal::SharedSort;
@@ -42,7 +42,7 @@ pub enum PluginType {
 }
 
 impl PluginType {
-    pub fn of(plugin: &PluginFacts) -> PluginType {
+    pub fn of(plugin: &PluginSpec) -> PluginType {
         match plugin.factory {
             Factory::Source(_) => PluginType::Source,
             Factory::Sink(_) => PluginType::Sink,
@@ -93,16 +93,16 @@ impl Plugins {
     }
 
     /// Returns all plugins in the order in which REST lists them.
-    pub fn iter(&self) -> impl Iterator<Item = &PluginFacts> {
+    pub fn iter(&self) -> impl Iterator<Item = &PluginSpec> {
         self.0.iter().map(Plugin::facts)
     }
 
     /// Returns the plugin of any type that has this name.
-    pub fn any(&self, name: &str) -> Option<&PluginFacts> {
+    pub fn any(&self, name: &str) -> Option<&PluginSpec> {
         self.search(name, &|_| true, "plugin").ok()
     }
 
-    pub fn connector(&self, name: &str) -> Result<&PluginFacts> {
+    pub fn connector(&self, name: &str) -> Result<&PluginSpec> {
         self.search(name, &PluginType::is_connector, "Connector")
     }
 
@@ -111,7 +111,7 @@ impl Plugins {
         self.connector(config.get("connector.class")?).ok().map(PluginType::of)
     }
 
-    pub(crate) fn find(&self, ty: PluginType, name: &str) -> Result<&PluginFacts> {
+    pub(crate) fn find(&self, ty: PluginType, name: &str) -> Result<&PluginSpec> {
         self.search(name, &|it| it == ty, ty.suffix())
     }
 
@@ -120,21 +120,21 @@ impl Plugins {
         let (name, accepts) = (name.trim(), &PluginType::is_connector);
         !self.of_types(accepts).any(|plugin| has_short_name(plugin, name))
             && self.connector(name).is_err()
-            && matches!(self.lack(name, accepts), Lack::Class { similar: None })
+            && matches!(self.lack(name, accepts), NotFoundReason::Class { similar: None })
     }
 
-    fn of_types<'a>(&'a self, accepts: &dyn Fn(PluginType) -> bool) -> impl Iterator<Item = &'a PluginFacts> {
+    fn of_types<'a>(&'a self, accepts: &dyn Fn(PluginType) -> bool) -> impl Iterator<Item = &'a PluginSpec> {
         self.iter().filter(move |plugin| accepts(PluginType::of(plugin)))
     }
 
-    fn search(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool, interface: &str) -> Result<&PluginFacts> {
+    fn search(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool, interface: &str) -> Result<&PluginSpec> {
         let name = name.trim();
         let candidates = || self.of_types(accepts);
         if let Some(plugin) = candidates().find(|plugin| classes(plugin).any(|class| class == name)) {
             return Ok(plugin);
         }
-        let found: Vec<&PluginFacts> = candidates().filter(|plugin| has_short_name(plugin, name)).collect();
-        let list = |plugins: &[&PluginFacts]| plugins.iter().map(|plugin| plugin.class).collect::<Vec<_>>().join(", ");
+        let found: Vec<&PluginSpec> = candidates().filter(|plugin| has_short_name(plugin, name)).collect();
+        let list = |plugins: &[&PluginSpec]| plugins.iter().map(|plugin| plugin.class).collect::<Vec<_>>().join(", ");
         let advice = match found[..] {
             [plugin] => return Ok(plugin),
             [] => self.lack(name, accepts).advice(),
@@ -146,24 +146,24 @@ impl Plugins {
         )))
     }
 
-    fn lack(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool) -> Lack {
+    fn lack(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool) -> NotFoundReason {
         let is_built = |feature: &str| {
             let mut beginnings = FEATURES.iter().filter(|(_, it)| *it == feature);
             beginnings.any(|(beginning, _)| self.iter().flat_map(classes).any(|class| class.starts_with(beginning)))
         };
         if let Some((_, feature)) = FEATURES.iter().find(|(beginning, feature)| name.starts_with(beginning) && !is_built(feature)) {
-            return Lack::Feature(feature);
+            return NotFoundReason::Feature(feature);
         }
         let known = Vec::from_iter(self.of_types(accepts).flat_map(classes).flat_map(|class| [class, without_package(class)]));
         // A shell expands `$Value`, and the closest match would then be the `$Key` class.
         if let Some(class) = known.iter().filter_map(|class| class.strip_suffix("$Value")).find(|class| is_named(class, name)) {
-            return Lack::Suffix(class);
+            return NotFoundReason::Suffix(class);
         }
-        Lack::Class { similar: closest(name, known) }
+        NotFoundReason::Class { similar: closest(name, known) }
     }
 }
 
-enum Lack {
+enum NotFoundReason {
     /// The program was built without this feature.
     Feature(&'static str),
     /// The name is this class without `$Key` or `$Value`.
@@ -173,16 +173,16 @@ enum Lack {
     },
 }
 
-impl Lack {
+impl NotFoundReason {
     fn advice(self) -> String {
         match self {
-            Lack::Feature(feature) => format!(
+            NotFoundReason::Feature(feature) => format!(
                 "This build of ottla lacks the Cargo feature `{feature}`: install it again with `cargo install --locked --path . --features {feature}`."
             ),
-            Lack::Suffix(class) => {
+            NotFoundReason::Suffix(class) => {
                 format!("Did you mean {class}$Value for values, or {class}$Key for keys? In a shell, put it in single quotes.")
             }
-            Lack::Class { similar } => {
+            NotFoundReason::Class { similar } => {
                 let similar = similar.map(|similar| format!("Did you mean {similar}? ")).unwrap_or_default();
                 format!(
                     "{similar}A jar needs plugin.path and java.kafka.libs, and a stored connector then `ottla connect move NAME --java`."
@@ -192,7 +192,7 @@ impl Lack {
     }
 }
 
-fn classes(plugin: &PluginFacts) -> impl Iterator<Item = &'static str> {
+fn classes(plugin: &PluginSpec) -> impl Iterator<Item = &'static str> {
     [plugin.class].into_iter().chain(plugin.aliases.iter().copied())
 }
 
@@ -204,13 +204,13 @@ fn is_named(class: &str, name: &str) -> bool {
     class == name || without_package(class) == name
 }
 
-fn has_short_name(plugin: &PluginFacts, name: &str) -> bool {
+fn has_short_name(plugin: &PluginSpec, name: &str) -> bool {
     let suffix = PluginType::of(plugin).suffix();
     !name.is_empty() && classes(plugin).map(without_package).any(|short| short == name || short.strip_suffix(suffix) == Some(name))
 }
 
 /// Runs code that calls a plugin, and turns a panic into an error.
-pub async fn guarded<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
+pub async fn catch_panic<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
     AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(|panic| {
         let message = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
         Err(ConnectError::failed(format!("a plugin has panicked, which is a bug in it: {}", message.unwrap_or("no message"))))

@@ -13,7 +13,7 @@ pub const DEFAULT_PORT: u16 = 8083;
 
 /// Whether and how a connector config would run natively.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fit {
+pub struct ConfigCompat {
     /// The required plugins that are not built in. If there are any, nothing else is checked.
     pub lacking: Vec<String>,
     pub errors: Vec<String>,

@@ -45,7 +45,7 @@ const PUBLIC_OPTIONS: &str = "username clientId scope tokenauth principal servic
 const ADDRESS_WORDS: &str = "address domain endpoint host instance mechanism port proxy region security server ssl tls uri url";
 
 /// Returns whether a setting may decide which server gets a secret, or who can read it on the way.
-pub fn says_where(key: &str, value: &str) -> bool {
+pub fn is_connection_key(key: &str, value: &str) -> bool {
     let is_address = |word: &str| ADDRESS_WORDS.split(' ').any(|known| word.starts_with(known));
     let is_for_connection = !is_named_as_secret(key) && key.to_ascii_lowercase().split(['.', '_', '-']).any(is_address);
     is_for_connection || key == "connector.class" || value.contains("://")
@@ -65,34 +65,34 @@ pub fn is_reference(text: &str) -> bool {
 pub fn has_only_references(key: &str, value: &str) -> bool {
     let value = value.trim();
     if key.ends_with("jaas.config") && !is_reference(value) {
-        return is_login_of_references(value);
+        return is_jaas_without_secrets(value);
     }
     let Some(at) = value.rfind("${") else { return false };
     let (before, last) = value.split_at(at);
     let is_user = |user: &str| is_reference(user) || (key.ends_with("user.info") && !user.contains(':'));
-    let is_url = value.contains("://") && value.contains("}@") && logins(value).is_empty();
+    let is_url = value.contains("://") && value.contains("}@") && password_ranges(value).is_empty();
     is_url || (is_reference(last) && (["", "Basic ", "Bearer "].contains(&before) || before.strip_suffix(':').is_some_and(is_user)))
 }
 
 /// Returns whether a text is `CLASS FLAG NAME=VALUE…;`, with a reference for each value that is not
 /// known to be public.
-fn is_login_of_references(text: &str) -> bool {
+fn is_jaas_without_secrets(text: &str) -> bool {
     let mut words = text.trim_end_matches(';').split_whitespace();
     let has_module = words.next().is_some_and(|class| class.ends_with("LoginModule")) && words.next() == Some("required");
     let is_public = |option: &str| {
         let Some((name, value)) = option.split_once('=') else { return false };
         let value = value.trim_matches(['"', '\'']);
         // An equals sign may belong to a second option that follows without a space.
-        is_reference(value) || (PUBLIC_OPTIONS.split(' ').any(|known| known == name) && !value.contains('=') && logins(value).is_empty())
+        is_reference(value) || (PUBLIC_OPTIONS.split(' ').any(|known| known == name) && !value.contains('=') && password_ranges(value).is_empty())
     };
     has_module && text.contains("${") && words.all(is_public)
 }
 
 /// Masks the passwords of the URLs in a string.
-pub fn without_logins(text: &str) -> String {
+pub fn mask_url_passwords(text: &str) -> String {
     let mut shown = String::new();
     let mut done = 0;
-    for range in logins(text) {
+    for range in password_ranges(text) {
         shown.push_str(&text[done..range.start]);
         shown.push_str(HIDDEN);
         done = range.end;
@@ -103,7 +103,7 @@ pub fn without_logins(text: &str) -> String {
 /// Returns where the passwords of URLs are, in order: `//user:password@`, and `?password=…`.
 ///
 /// It hides too much rather than too little, because drivers take passwords that are not escaped.
-pub fn logins(text: &str) -> Vec<Range<usize>> {
+pub fn password_ranges(text: &str) -> Vec<Range<usize>> {
     // A JDBC URL is never one of a list, so a second `://` may be part of its password.
     let is_jdbc = text.trim_start().starts_with("jdbc:");
     let starts: Vec<usize> = text.match_indices("://").map(|(at, _)| at + 3).take(if is_jdbc { 1 } else { usize::MAX }).collect();
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_lose_their_passwords_and_nothing_else() {
+    fn only_passwords_are_masked_in_urls() {
         for (url, shown) in [
             ("mongodb://app:p@ss/w@a:27017,b:27017/db", "mongodb://app:[hidden]@a:27017,b:27017/db"),
             ("http://a:one@x:9200,https://b:two@y", "http://a:[hidden]@x:9200,https://b:[hidden]@y"),
@@ -192,7 +192,7 @@ mod tests {
             ("jdbc:mysql://db/shop?password=a;b://c&ssl", "jdbc:mysql://db/shop?password=[hidden]&ssl"),
             ("jdbc:postgresql://app:a@db/shop?sslpassword=b@c", "jdbc:postgresql://app:[hidden]"),
         ] {
-            assert_eq!(without_logins(url), shown);
+            assert_eq!(mask_url_passwords(url), shown);
         }
     }
 
@@ -218,11 +218,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_can_be_hidden(text in "(://|[:@?&;/é1a]|password=|\\$\\{|\\}){0,24}") {
-            prop_assert!(text.contains("://") || without_logins(&text) == text);
+        fn masking_accepts_arbitrary_input(text in "(://|[:@?&;/é1a]|password=|\\$\\{|\\}){0,24}") {
+            prop_assert!(text.contains("://") || mask_url_passwords(&text) == text);
             let has_reference = text.contains("${");
             prop_assert!(has_reference || !has_only_references("password", &text));
-            prop_assert_eq!(without_logins(&text).is_empty(), text.is_empty());
+            prop_assert_eq!(mask_url_passwords(&text).is_empty(), text.is_empty());
         }
     }
 }

@@ -19,14 +19,14 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::herder::{Herder, HerderError, NO_URL, SetLogLevel, Surroundings};
-use crate::rest::{self, MetricsPort, Ports, Scope, Serving};
+use crate::herder::{Herder, HerderError, NO_URL, SetLogLevel, HerderContext};
+use crate::rest::{self, MetricsPort, BoundListeners, Scope, RestServer};
 use crate::server::cluster_id;
 
 /// How long a flow waits for its target at the start.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a worker checks whether it leads and the stored configs differ from its own.
-const PAUSE: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct FlowSettings {
     pub source: String,
@@ -47,7 +47,7 @@ pub struct Flows {
     /// It closes when each flow has dropped its sender.
     starting: mpsc::Receiver<()>,
     stop: watch::Sender<()>,
-    serving: Option<Serving>,
+    serving: Option<RestServer>,
     /// Dropping it closes the port of the metrics.
     _metrics: JoinSet<()>,
 }
@@ -62,9 +62,9 @@ impl Flows {
         like_kafka: bool,
     ) -> Pending<'static, anyhow::Result<Flows>> {
         Box::pin(async move {
-            let ports = if let Some(properties) = &rest { Some(Ports::bind(properties, None).await?) } else { None };
+            let ports = if let Some(properties) = &rest { Some(BoundListeners::bind(properties, None).await?) } else { None };
             let metrics_port = if let Some(address) = &metrics { Some(MetricsPort::bind(address).await?) } else { None };
-            let url = ports.as_ref().map_or(NO_URL, Ports::advertised_url);
+            let url = ports.as_ref().map_or(NO_URL, BoundListeners::advertised_url);
             let process =
                 url.split('/').nth(2).map_or_else(|| format!("{}-{}", std::process::id(), SystemClock::new().now_ms()), str::to_owned);
             let (plugins, mut herders, mut prepared) = (Arc::new(Plugins::new(plugins)), BTreeMap::new(), Vec::new());
@@ -76,8 +76,8 @@ impl Flows {
                 let leader_client = ports.as_ref().map(|ports| ports.leader_client(&[&flow.source, &flow.target]));
                 let worker_id = format!("{process}/{}", flow.name());
                 let announced = flow.connectors.iter().cloned().collect();
-                let surroundings = Surroundings { worker_id, url: url.to_owned(), leader_client, set_log_level, announced };
-                let herder = Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), surroundings).with_context(|| flow.name())?;
+                let context = HerderContext { worker_id, url: url.to_owned(), leader_client, set_log_level, announced };
+                let herder = Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), context).with_context(|| flow.name())?;
                 herders.insert((flow.source.clone(), flow.target.clone()), Arc::clone(&herder));
                 prepared.push((flow, config, herder));
             }
@@ -171,7 +171,7 @@ async fn keep_configured(flow: &FlowSettings, herder: &Herder, started: &mut Opt
             Ok(_) => {}
             Err(error) => return error,
         }
-        sleep(if started.is_some() { PAUSE / 10 } else { PAUSE }).await;
+        sleep(if started.is_some() { CHECK_INTERVAL / 10 } else { CHECK_INTERVAL }).await;
     }
 }
 
@@ -196,7 +196,7 @@ async fn configure(flow: &FlowSettings, herder: &Herder, is_starting: bool) -> a
             Err(HerderError::RebalanceNeeded(_)) => return Ok(false),
             Err(error) => {
                 warn!("{}: cannot store the config of {name} for now: {error}", flow.name());
-                sleep(PAUSE).await;
+                sleep(CHECK_INTERVAL).await;
                 return Ok(false);
             }
         }

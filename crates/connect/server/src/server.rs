@@ -19,15 +19,15 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use crate::herder::{Herder, SetLogLevel, Surroundings};
+use crate::herder::{Herder, SetLogLevel, HerderContext};
 use crate::java::{self, JavaSettings, JavaWorkers};
-use crate::rest::{self, Backend, Ports, Scope, Serving};
+use crate::rest::{self, Backend, BoundListeners, Scope, RestServer};
 
-const PAUSE: Duration = Duration::from_millis(250);
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// How long storing a startup file's connector waits for a rebalance or a new leader.
-const REBALANCE_PATIENCE: Duration = Duration::from_secs(60);
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long storing a startup file's connector waits for the Java worker.
-const JAVA_PATIENCE: Duration = Duration::from_secs(120);
+const JAVA_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub struct Settings {
     pub is_standalone: bool,
@@ -47,7 +47,7 @@ pub struct Settings {
 /// A running Connect worker with its REST API.
 pub struct Server {
     backend: Arc<Backend>,
-    serving: Serving,
+    serving: RestServer,
     urls: String,
     /// The herder's task. It is `None` when it has ended.
     running: Option<JoinHandle<anyhow::Result<()>>>,
@@ -70,15 +70,15 @@ impl Server {
             let config = Arc::new(WorkerConfig::new(mode, own, &is_read, settings.like_kafka)?);
             let java = JavaSettings::new(&config, &settings.properties, rest::is_rest_key)?.map(|it| Arc::new(JavaWorkers::new(it)));
             config.warnings().iter().for_each(|warning| warn!("{warning}"));
-            let ports = Ports::bind(config.values().originals(), settings.users.as_ref()).await?;
+            let ports = BoundListeners::bind(config.values().originals(), settings.users.as_ref()).await?;
             let (plugins, url) = (Arc::new(Plugins::new(settings.plugins)), ports.advertised_url().to_owned());
             let worker_id = url.split('/').nth(2).unwrap_or_default().to_owned();
             let set_log_level: SetLogLevel = Arc::new(|logger, level| _ = rest::set_level(logger, level));
-            let surroundings =
-                Surroundings { worker_id: worker_id.clone(), url, leader_client: Some(ports.leader_client(&[])), set_log_level, announced };
+            let context =
+                HerderContext { worker_id: worker_id.clone(), url, leader_client: Some(ports.leader_client(&[])), set_log_level, announced };
             let herder = match mode {
-                Mode::Standalone => Herder::standalone(Arc::clone(&config), Arc::clone(&plugins), surroundings),
-                Mode::Distributed => Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), surroundings)?,
+                Mode::Standalone => Herder::standalone(Arc::clone(&config), Arc::clone(&plugins), context),
+                Mode::Distributed => Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), context)?,
             };
             let (found, cluster_id) = watch::channel(None);
             let supervisor = java.clone().map(|java| {
@@ -126,12 +126,12 @@ impl Server {
                 match self.serving.store(connector, stored.is_some()).await {
                     Ok(()) if stored.is_some() => info!("replaced the config of the connector {} with the one in its file", connector.name),
                     Ok(()) => info!("created the connector {}", connector.name),
-                    Err((StatusCode::CONFLICT, _)) if began.elapsed() < REBALANCE_PATIENCE => {
-                        sleep(PAUSE).await;
+                    Err((StatusCode::CONFLICT, _)) if began.elapsed() < REBALANCE_TIMEOUT => {
+                        sleep(RETRY_BACKOFF).await;
                         continue;
                     }
-                    Err((StatusCode::SERVICE_UNAVAILABLE, _)) if self.backend.java.is_some() && began.elapsed() < JAVA_PATIENCE => {
-                        sleep(PAUSE).await;
+                    Err((StatusCode::SERVICE_UNAVAILABLE, _)) if self.backend.java.is_some() && began.elapsed() < JAVA_TIMEOUT => {
+                        sleep(RETRY_BACKOFF).await;
                         continue;
                     }
                     Err((StatusCode::UNAUTHORIZED, _)) => bail!("the leader needs a login; send the file with 'ottla connect apply'"),
@@ -213,7 +213,7 @@ async fn run(
     let warning = async {
         if backend.java.is_none() && backend.config.mode() == Mode::Distributed {
             backend.herder.ready().await;
-            java::warn_of_left_connectors(&backend.config).await;
+            java::warn_of_orphaned_connectors(&backend.config).await;
         }
         std::future::pending().await
     };
@@ -224,7 +224,7 @@ async fn run(
 }
 
 /// Waits for the brokers, which often start concurrently. Fails on an authentication error.
-pub(crate) async fn cluster_id(config: &WorkerConfig, patience: Duration) -> anyhow::Result<String> {
+pub(crate) async fn cluster_id(config: &WorkerConfig, max_wait: Duration) -> anyhow::Result<String> {
     let client = client_config(ClientKind::Admin, &config.client_properties(ClientKind::Admin))?;
     let (began, mut has_warned) = (Instant::now(), false);
     loop {
@@ -235,9 +235,9 @@ pub(crate) async fn cluster_id(config: &WorkerConfig, patience: Duration) -> any
                 return Ok(id.unwrap_or_default());
             }
             Err(error) if error.authentication().is_some() => return Err(error.into()),
-            Err(error) if began.elapsed() >= patience => bail!("{error}; name the brokers with --bootstrap-server or bootstrap.servers"),
-            Err(error) if !std::mem::replace(&mut has_warned, true) => warn!("{error}; trying again for up to {} ms", patience.as_millis()),
-            Err(_) => sleep(PAUSE).await,
+            Err(error) if began.elapsed() >= max_wait => bail!("{error}; name the brokers with --bootstrap-server or bootstrap.servers"),
+            Err(error) if !std::mem::replace(&mut has_warned, true) => warn!("{error}; trying again for up to {} ms", max_wait.as_millis()),
+            Err(_) => sleep(RETRY_BACKOFF).await,
         }
     }
 }

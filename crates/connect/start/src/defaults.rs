@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_that_names_a_topic_gets_no_group_and_no_other_topic() {
+    fn setting_one_topic_disables_group_and_topic_defaults() {
         let properties = completed("config.storage.topic", "theirs");
         assert!(!properties.contains_key("group.id") && !properties.contains_key("offset.storage.topic"));
     }

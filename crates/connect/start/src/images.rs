@@ -73,7 +73,7 @@ impl Container<'_> {
         // Debezium's image requires this variable. Its other names are too generic to detect it by.
         let has_debeziums_brokers = self.get("BOOTSTRAP_SERVERS").is_some() && !own.contains_key("bootstrap.servers");
         if self.get("CONFIG_STORAGE_TOPIC").is_some() && (has_debeziums_brokers || !own.contains_key("config.storage.topic")) {
-            self.add_debeziums(&mut own)?;
+            self.add_debezium_vars(&mut own)?;
         }
         Ok(own)
     }
@@ -84,7 +84,7 @@ impl Container<'_> {
 
     /// The image's own variables win, even by their defaults. A worker that takes over from it must
     /// join the same group, and write the same format.
-    fn add_debeziums(&self, all: &mut Properties) -> Result<()> {
+    fn add_debezium_vars(&self, all: &mut Properties) -> Result<()> {
         if self.get("APICURIO_REGISTRY").is_some() {
             bail!("APICURIO_REGISTRY asks for Apicurio's converters, which ottla lacks; unset it, and choose a VALUE_CONVERTER");
         }
@@ -111,11 +111,11 @@ impl Container<'_> {
                 all.entry(key.to_owned()).or_insert(value);
             }
         }
-        all.extend(defaults::for_all_clients(&self.strimzis_security()?));
+        all.extend(defaults::for_all_clients(&self.strimzi_security()?));
         Ok(all)
     }
 
-    fn strimzis_security(&self) -> Result<Properties> {
+    fn strimzi_security(&self) -> Result<Properties> {
         let mut client = Properties::new();
         let mut set = |key: &str, value: &str| client.insert(key.to_owned(), value.to_owned());
         let (has_tls, mechanism) = (self.get("KAFKA_CONNECT_TLS").as_deref() == Some("true"), self.get("KAFKA_CONNECT_SASL_MECHANISM"));
@@ -211,14 +211,14 @@ mod tests {
     }
 
     #[test]
-    fn stray_variables_do_not_change_confluents() {
+    fn unrelated_variables_do_not_override_connect_variables() {
         let own = "bootstrap.servers=k:1 config.storage.topic=c";
         assert_eq!(completed("GROUP_ID=x CONFIG_STORAGE_TOPIC=y KAFKA_CONNECT_CONFIGURATION=z", own).unwrap(), pairs(own));
         assert_eq!(completed("GROUP_ID=x BOOTSTRAP_SERVERS=y", "").unwrap(), pairs(""));
     }
 
     #[test]
-    fn strimzis_login_reaches_every_client() {
+    fn strimzi_credentials_apply_to_every_client() {
         let base = "KAFKA_CONNECT_BOOTSTRAP_SERVERS=k:1 KAFKA_CONNECT_CONFIGURATION=group.id=g\nkey.converter=K KAFKA_CONNECT_TLS=true \
                     KAFKA_CONNECT_TRUSTED_CERTS=a/ca.crt;b/*.crt KAFKA_CONNECT_SASL_PASSWORD_FILE=u/password KAFKA_CONNECT_SASL_MECHANISM";
         let all = completed(&format!("{base}=scram-sha-512"), "").unwrap();

@@ -45,7 +45,7 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
 fn read(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<(ClientConfig, Vec<InternalTopic>)> {
     let options = Options::parse(command(), &args::utf8(words)?, false)?;
     session.choose(&options);
-    session.limit_waits(options.wait_limit()?);
+    session.set_wait_limit(options.wait_limit()?);
     session.log_to_stderr();
     ottla_security::allow_commands();
     options.require("worker-config")?;

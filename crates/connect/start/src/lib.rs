@@ -16,15 +16,15 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use ottla_connect_api::Plugin;
-use ottla_connect_cli::{Judge, Worker};
+use ottla_connect_cli::{CompatCheck, Worker};
 
-pub use self::worker::start_beside;
+pub use self::worker::start_colocated;
 
 /// Runs `ottla connect` with the arguments after its name. `program` is what messages call it, and
 /// `plugins` are the connectors of a worker.
 pub fn main(program: &str, words: Vec<OsString>, plugins: Vec<Plugin>) -> ExitCode {
     let known = plugins.clone();
-    let judge: Judge = Box::new(|configs| ottla_connect::check_configs(known, configs));
+    let judge: CompatCheck = Box::new(|configs| ottla_connect::check_configs(known, configs));
     let worker: Worker = Box::new(|session, options, like_kafka| worker::run(session, options, plugins, like_kafka));
     ottla_connect_cli::main(program, words, worker, judge)
 }

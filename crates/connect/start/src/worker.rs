@@ -17,7 +17,7 @@ use ottla_connect_api::{Plugin, Properties};
 use ottla_connect_cli::connectors_of;
 use ottla_connect_rest::DEFAULT_PORT;
 use ottla_connect_rest::bodies::{NewConnector, json_in_file};
-use ottla_service::companion::{Ready, Running, Surroundings};
+use ottla_service::colocated::{Ready, Running, ServiceContext};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_server::BindError;
 use ottla_service::loggers::{self, LogFormat};
@@ -38,7 +38,7 @@ const LOGGER: &str = "ottla_connect::server";
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct OfFile(String);
+struct ConnectorFileError(String);
 
 pub(crate) fn run(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_kafka: bool) -> anyhow::Result<Exit> {
     match start(session, options, plugins, like_kafka) {
@@ -46,7 +46,7 @@ pub(crate) fn run(session: &mut Session, options: &Options, plugins: Vec<Plugin>
         Err(error) if is_port_taken(&error) => Err(port_advice(&error, "--port PORT or listeners").into()),
         Err(error) if like_kafka => {
             session.report(&error);
-            Ok(Exit(if error.is::<OfFile>() { 3 } else { 2 }))
+            Ok(Exit(if error.is::<ConnectorFileError>() { 3 } else { 2 }))
         }
         Err(error) => Err(error),
     }
@@ -64,7 +64,7 @@ fn start(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_ka
     let format = if options.last("log-format") == Some("json") { LogFormat::Json } else { LogFormat::Text };
     loggers::start(format, std::io::stderr).map_err(anyhow::Error::msg)?;
     let (own_file, files) = match options.stray() {
-        [first, others @ ..] if !is_of_connector(first) => (Some(first.as_str()), others),
+        [first, others @ ..] if !is_connector_file(first) => (Some(first.as_str()), others),
         files => (None, files),
     };
     let mut properties = properties(session, options, own_file, like_kafka)?;
@@ -81,7 +81,7 @@ fn start(session: &mut Session, options: &Options, plugins: Vec<Plugin>, like_ka
 }
 
 /// A pipe, as in `<(envsubst < FILE)`, can be read only once, so assume a worker file.
-fn is_of_connector(path: &str) -> bool {
+fn is_connector_file(path: &str) -> bool {
     let Some(bytes) = std::path::Path::new(path).is_file().then(|| std::fs::read(path).ok()).flatten() else { return false };
     json_in_file(&bytes).is_some() || properties::read(&bytes).is_ok_and(|file| file.properties.contains_key("connector.class"))
 }
@@ -139,7 +139,7 @@ async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector]
         info!(target: LOGGER, "Herder started");
         info!(target: LOGGER, "REST resources initialized; server is started and ready to handle requests");
         for (path, connector) in files.iter().zip(connectors) {
-            server.apply(connector).await.map_err(|error| OfFile(format!("{path}: {}", one_line(&error))))?;
+            server.apply(connector).await.map_err(|error| ConnectorFileError(format!("{path}: {}", one_line(&error))))?;
         }
         let ready = server.ready_line().await;
         let _ = writeln!(std::io::stdout(), "{ready}");
@@ -160,13 +160,13 @@ async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector]
 }
 
 /// Starts the worker of `ottla serve --with connect`.
-pub fn start_beside(surroundings: Surroundings, plugins: Vec<Plugin>) -> Pending<'static, Result<Running, String>> {
+pub fn start_colocated(context: ServiceContext, plugins: Vec<Plugin>) -> Pending<'static, Result<Running, String>> {
     let explained = |error: anyhow::Error| match is_port_taken(&error) {
         true => port_advice(&error, "--with connect=PORT").to_string(),
         false => one_line(&error),
     };
     Box::pin(async move {
-        let settings = settings_beside(&surroundings, plugins).map_err(explained)?;
+        let settings = colocated_settings(&context, plugins).map_err(explained)?;
         let mut server = Server::start(settings, &[]).await.map_err(explained)?;
         server.ready().await.map_err(explained)?;
         let ready = Ready { line: server.ready_line().await, url: server.url().to_owned(), topics: server.topics(), token: None };
@@ -187,18 +187,18 @@ pub fn start_beside(surroundings: Surroundings, plugins: Vec<Plugin>) -> Pending
     })
 }
 
-fn settings_beside(surroundings: &Surroundings, plugins: Vec<Plugin>) -> anyhow::Result<Settings> {
+fn colocated_settings(context: &ServiceContext, plugins: Vec<Plugin>) -> anyhow::Result<Settings> {
     let mut properties = Properties::new();
-    if let Some(security) = &surroundings.security {
+    if let Some(security) = &context.security {
         properties = defaults::for_all_clients(&security.client);
         properties.extend(security.tls.iter().map(|(key, value)| (format!("listeners.https.{key}"), value.clone())));
     }
-    properties.insert("bootstrap.servers".to_owned(), surroundings.bootstrap_servers.clone());
-    properties.insert("listeners".to_owned(), surroundings.listener());
-    for above in [surroundings.variables("connect", VARIABLES)?, securing::of_java_options(|_| false)?, surroundings.properties.clone()] {
+    properties.insert("bootstrap.servers".to_owned(), context.bootstrap_servers.clone());
+    properties.insert("listeners".to_owned(), context.listener());
+    for above in [context.variables("connect", VARIABLES)?, securing::of_java_options(|_| false)?, context.properties.clone()] {
         securing::overlay(&mut properties, above)?;
     }
-    let (is_standalone, users) = (defaults::is_standalone(&properties), surroundings.users()?);
+    let (is_standalone, users) = (defaults::is_standalone(&properties), context.users()?);
     defaults::complete(&mut properties, is_standalone);
     Ok(Settings {
         is_standalone,

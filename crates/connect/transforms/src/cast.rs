@@ -3,12 +3,12 @@
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Origin, Record, Result, Schema, SchemaRef, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_converters::values;
-use ottla_data::fit::java_class;
+use ottla_data::validation::java_class;
 use ottla_java::decimal;
 use ottla_wire::internal::java::number::parse_double;
 use ottla_wire::internal::java::trim;
 
-use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
+use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new(
@@ -68,7 +68,7 @@ fn target(name: &str) -> Result<Type> {
     })
 }
 
-impl OneSided for Cast {
+impl SideTransform for Cast {
     fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
         match (&data.schema, &self.whole) {
             _ if data.value.is_null() => Ok(data),

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Origin, Record, Result};
 use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Value};
-use ottla_data::fit::{check_fit, java_class};
+use ottla_data::validation::{validate_value, java_class};
 use ottla_data::maps::{self, Entries};
 
 pub(crate) const REPLACE_NULL: ConfigKey =
@@ -46,12 +46,12 @@ pub(crate) enum Side {
 }
 
 /// A transform of the key or of the value.
-pub(crate) trait OneSided: Send {
+pub(crate) trait SideTransform: Send {
     /// `record` is the rest of the record, from which `data` has been taken.
     fn apply(&mut self, data: Data, record: &mut Record, origin: Option<&Origin>) -> Result<Data>;
 }
 
-pub(crate) struct OnSide(pub(crate) Side, pub(crate) Box<dyn OneSided>);
+pub(crate) struct OnSide(pub(crate) Side, pub(crate) Box<dyn SideTransform>);
 
 impl Transformation for OnSide {
     fn apply(&mut self, mut record: Record, origin: Option<&Origin>) -> Result<Option<Record>> {
@@ -118,7 +118,7 @@ pub(crate) fn struct_schema(fields: Vec<Field>) -> Result<Schema> {
 /// its field's schema before or has been made for it.
 pub(crate) fn struct_data(schema: &SchemaRef, values: Vec<Value>) -> Result<Data> {
     for (field, value) in schema.fields().iter().zip(&values).filter(|(_, value)| value.is_null()) {
-        check_fit(&field.schema, value, Some(&field.name))?;
+        validate_value(&field.schema, value, Some(&field.name))?;
     }
     Ok(Data::new(schema.clone(), Struct::new(schema.clone(), values)))
 }

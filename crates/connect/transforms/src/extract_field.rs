@@ -2,7 +2,7 @@
 
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Importance, Origin, Record, Result};
 
-use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
+use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
 use crate::field_path::{self, SYNTAX_VERSION};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
@@ -25,7 +25,7 @@ impl ExtractField {
     }
 }
 
-impl OneSided for ExtractField {
+impl SideTransform for ExtractField {
     fn apply(&mut self, Data { mut schema, mut value }: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
         for (index, step) in self.steps.iter().enumerate() {
             let purpose = if index == 0 { "field extraction" } else { "nested field access" };

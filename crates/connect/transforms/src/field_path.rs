@@ -43,7 +43,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn quoted_names_come_back(names in prop::collection::vec("[aé.`]{0,4}", 1..4)) {
+        fn quoted_names_round_trip(names in prop::collection::vec("[aé.`]{0,4}", 1..4)) {
             let quoted: Vec<_> = names.iter().map(|name| format!("`{}`", name.replace("`.", "\\`."))).collect();
             prop_assert_eq!(super::steps(&quoted.join(".")), Ok(names));
         }

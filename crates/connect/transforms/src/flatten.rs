@@ -3,10 +3,10 @@
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Origin, Record, Result};
 use ottla_connect_api::{Schema, SchemaRef, Struct, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
-use ottla_data::fit::java_class;
+use ottla_data::validation::java_class;
 use ottla_data::maps::{self, Entries};
 
-use crate::common::{self, Nulls, OneSided};
+use crate::common::{self, Nulls, SideTransform};
 
 pub(crate) const KEYS: &[ConfigKey] = &[ConfigKey::new("delimiter", ConfigType::String, "What joins the names.").default(".")];
 
@@ -25,7 +25,7 @@ impl Flatten {
     }
 }
 
-impl OneSided for Flatten {
+impl SideTransform for Flatten {
     fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
         let mut names = Names { delimiter: &self.delimiter, bytes: 0 };
         if data.value.is_null() {

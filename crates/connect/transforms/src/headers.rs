@@ -7,7 +7,7 @@ use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_converters::values;
 use ottla_data::maps;
 
-use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
+use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
 
 pub(crate) const INSERT_KEYS: &[ConfigKey] = &[
     ConfigKey::new("header", ConfigType::String, "The name of the header.").required(),
@@ -78,7 +78,7 @@ impl HeaderFrom {
     }
 }
 
-impl OneSided for HeaderFrom {
+impl SideTransform for HeaderFrom {
     fn apply(&mut self, data: Data, record: &mut Record, _: Option<&Origin>) -> Result<Data> {
         let purpose = if self.moves { "header move" } else { "header copy" };
         let pairs = self.fields.iter().zip(&self.headers);

@@ -4,7 +4,7 @@ use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field
 use ottla_connect_api::{Schema, SchemaRef, Struct, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 
-use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
+use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("topic.field", ConfigType::String, "The field for the topic. A ! at its end makes it required."),
@@ -71,7 +71,7 @@ impl InsertField {
     }
 }
 
-impl OneSided for InsertField {
+impl SideTransform for InsertField {
     fn apply(&mut self, data: Data, record: &mut Record, origin: Option<&Origin>) -> Result<Data> {
         if data.value.is_null() {
             return Ok(data);

@@ -1,11 +1,11 @@
 //! `MaskField` replaces the values of fields.
 
 use ottla_connect_api::{BigDecimal, Config, ConfigKey, ConfigType, ConnectError, Data, Importance, Origin, Record, Result, Type, Value};
-use ottla_data::fit::java_class;
+use ottla_data::validation::java_class;
 use ottla_java::decimal;
 
 use crate::cast::cast_number;
-use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
+use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("fields", ConfigType::List, "The fields to mask.").required(),
@@ -63,7 +63,7 @@ impl MaskField {
     }
 }
 
-impl OneSided for MaskField {
+impl SideTransform for MaskField {
     fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
         if data.schema.is_none() {
             return common::change_map(data.value, PURPOSE, &mut |entries| {

@@ -7,7 +7,7 @@ use ottla_connect_api::{Schema, SchemaRef, Transformation, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_data::maps;
 
-use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
+use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
 use crate::field_path::{self, SYNTAX_VERSION};
 
 pub(crate) const HOIST_KEYS: &[ConfigKey] =
@@ -24,7 +24,7 @@ impl HoistField {
     }
 }
 
-impl OneSided for HoistField {
+impl SideTransform for HoistField {
     fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
         let Some(inner) = data.schema else { return Ok(Data::schemaless(Value::Map(vec![(self.field.as_str().into(), data.value)]))) };
         let schema = self.schemas.get(&inner, || Ok(common::struct_schema(vec![Field::new(&self.field, inner.clone())])?.into()))?;
@@ -39,13 +39,13 @@ pub(crate) const REPLACE_KEYS: &[ConfigKey] = &[
     REPLACE_NULL,
 ];
 
-struct Choice {
+struct FieldSelection {
     exclude: HashSet<String>,
     include: HashSet<String>,
     renames: HashMap<String, String>,
 }
 
-impl Choice {
+impl FieldSelection {
     /// Returns the new name of a field, unless it is dropped.
     fn name<'a>(&'a self, field: &'a str) -> Option<&'a str> {
         let is_kept = !self.exclude.contains(field) && (self.include.is_empty() || self.include.contains(field));
@@ -54,7 +54,7 @@ impl Choice {
 }
 
 pub(crate) struct ReplaceField {
-    choice: Choice,
+    choice: FieldSelection,
     nulls: Nulls,
     /// The new schema, and for each of its fields the old index.
     schemas: SchemaCache<(SchemaRef, Vec<usize>)>,
@@ -68,12 +68,12 @@ impl ReplaceField {
         };
         let set = |key| common::names(config, key, true).map(HashSet::from_iter);
         let renames = config.list("renames").iter().map(rename).collect::<Result<_>>()?;
-        let choice = Choice { exclude: set("exclude")?, include: set("include")?, renames };
+        let choice = FieldSelection { exclude: set("exclude")?, include: set("include")?, renames };
         Ok(ReplaceField { choice, nulls: Nulls::of(config), schemas: SchemaCache::default() })
     }
 }
 
-impl OneSided for ReplaceField {
+impl SideTransform for ReplaceField {
     fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
         const PURPOSE: &str = "field replacement";
         if data.value.is_null() {
@@ -123,7 +123,7 @@ impl SetSchemaMetadata {
     }
 }
 
-impl OneSided for SetSchemaMetadata {
+impl SideTransform for SetSchemaMetadata {
     fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
         let source = match &data.value {
             Value::Struct(fields) if data.schema.is_some() => fields.schema(),

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use ottla_connect_api::internal::{Factory, PluginFacts};
+use ottla_connect_api::internal::{Factory, PluginSpec};
 use ottla_connect_api::{
     Bytes, Config, Data, ErrorKind, Header, HeaderConverter, Origin, Record, Result, TopicPartition, Transformation, Value,
 };
@@ -8,7 +8,7 @@ use serde_json::json;
 
 fn configured(class: &str, config: &serde_json::Value) -> Result<(Factory, Config)> {
     let plugins = [crate::plugins(), ottla_connect_converters::plugins()].concat();
-    let is_it = |facts: &&PluginFacts| facts.class.ends_with(&format!(".{class}")) && !matches!(facts.factory, Factory::Converter(_));
+    let is_it = |facts: &&PluginSpec| facts.class.ends_with(&format!(".{class}")) && !matches!(facts.factory, Factory::Converter(_));
     let facts = plugins.iter().map(|plugin| plugin.facts()).find(is_it).expect(class);
     Ok((facts.factory.clone(), (facts.config_def)().parse(&serde_json::from_value(config.clone()).unwrap())?))
 }
@@ -25,7 +25,7 @@ fn json_converter() -> Box<dyn HeaderConverter> {
 }
 
 /// Does what tests/interop/FormatsJudge.java does.
-fn judge(case: &serde_json::Value) -> Result<serde_json::Value> {
+fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
     let mut json = json_converter();
     let mut data = |side: &str| json.decode(case[side].as_str().map(|text| Bytes::from(text.to_owned())).as_ref()).unwrap();
     let mut record = Record::new(case["topic"].as_str().unwrap_or("orders"), data("key"), data("value"));
@@ -50,12 +50,12 @@ fn judge(case: &serde_json::Value) -> Result<serde_json::Value> {
 
 /// tests/interop/connect_formats.py records the file.
 #[test]
-fn transforms_give_the_records_and_errors_of_javas() {
+fn transform_output_and_errors_match_java() {
     let golden = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/golden/connect/transforms.jsonl")).unwrap();
     let mut wrong = Vec::new();
     for line in golden.lines() {
         let case: serde_json::Value = serde_json::from_str(line).unwrap();
-        match (judge(&case), case["error"].as_str()) {
+        match (run_case(&case), case["error"].as_str()) {
             (Ok(output), None) if output == case["output"] => {}
             (Err(error), Some(java)) if error.to_string().starts_with(java) => {}
             (ours, _) => wrong.push(format!("{line}\n  ours: {:?}", ours.map(|output| output.to_string()))),
@@ -82,9 +82,9 @@ fn regular_expressions_are_those_of_java() {
         let (regex, topic, matches, replacement, first, _): (String, String, bool, String, String, String) =
             serde_json::from_str(line).unwrap();
         let predicate = json!({"class": "predicates.TopicNameMatches", "config": {"pattern": regex}, "topic": topic});
-        assert_eq!(judge(&predicate).unwrap(), matches, "{line}");
+        assert_eq!(run_case(&predicate).unwrap(), matches, "{line}");
         let router = json!({"class": "RegexRouter", "config": {"regex": regex, "replacement": replacement}, "topic": topic});
-        assert_eq!(judge(&router).unwrap()[0], if matches { first } else { topic }, "{line}");
+        assert_eq!(run_case(&router).unwrap()[0], if matches { first } else { topic }, "{line}");
     }
 }
 

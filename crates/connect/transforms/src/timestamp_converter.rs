@@ -4,11 +4,11 @@ use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Impor
 use ottla_connect_api::{Logical, Schema, SchemaRef, Struct, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_converters::values::epoch_ms;
-use ottla_data::fit::java_class;
+use ottla_data::validation::java_class;
 use ottla_java::time::SimpleDateFormat;
 use ottla_java::time::calendar::DAY_MS;
 
-use crate::common::{self, Nulls, OneSided, REPLACE_NULL};
+use crate::common::{self, Nulls, SideTransform, REPLACE_NULL};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("field", ConfigType::String, "The field with the time. If it is empty, the whole key or value is the time.")
@@ -138,7 +138,7 @@ impl TimestampConverter {
     }
 }
 
-impl OneSided for TimestampConverter {
+impl SideTransform for TimestampConverter {
     fn apply(&mut self, Data { schema, value }: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
         let (conversion, name, nulls) = (&self.conversion, self.field.as_str(), self.nulls);
         match (schema, value) {

@@ -10,7 +10,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::AclOperation;
 
 use super::in_flight::Outcome;
-use super::source_writer::{bad_record, in_transaction, is_of_bad_record};
+use super::source_writer::{bad_record, in_transaction, is_record_error};
 
 fn refusals(outcomes: &[Outcome]) -> impl Iterator<Item = (&str, &ClientError)> {
     outcomes.iter().flat_map(|outcome| outcome.refusals.iter().map(move |refusal| (outcome.topic_of(refusal), &refusal.error)))
@@ -19,7 +19,7 @@ fn refusals(outcomes: &[Outcome]) -> impl Iterator<Item = (&str, &ClientError)> 
 /// Returns the root cause of a rejection, which also fails the pending records of all topics.
 pub(super) fn cause(outcomes: &[Outcome]) -> Option<ConnectError> {
     let culprits = || refusals(outcomes).filter(|(_, error)| !error.is_of_transaction());
-    if let Some((topic, error)) = culprits().find(|(_, error)| is_of_bad_record(error)) {
+    if let Some((topic, error)) = culprits().find(|(_, error)| is_record_error(error)) {
         return Some(ConnectError::data(format!("cannot write to {topic}: {}", bad_record(error))));
     }
     match culprits().next() {
@@ -35,7 +35,7 @@ pub(super) fn suspects(outcomes: &[Outcome]) -> Vec<String> {
 }
 
 /// Fails while the brokers say that the producer may not write to one of these topics.
-pub(super) async fn check_rights(producer: &Producer, topics: &[String]) -> Result<()> {
+pub(super) async fn check_permissions(producer: &Producer, topics: &[String]) -> Result<()> {
     if topics.is_empty() {
         return Ok(());
     }
@@ -65,16 +65,16 @@ mod tests {
     use ottla_connect_api::ErrorKind;
 
     use super::*;
-    use crate::in_flight::Refusal;
+    use crate::in_flight::RejectedRecord;
     use crate::stages::Encoded;
 
     fn refused(topic: &str, error: ClientError) -> Outcome {
         let record = Encoded { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
-        Outcome { records: vec![Some(record)], written: vec![None], refusals: vec![Refusal { index: 0, partition: None, error }] }
+        Outcome { records: vec![Some(record)], written: vec![None], refusals: vec![RejectedRecord { index: 0, partition: None, error }] }
     }
 
     #[test]
-    fn the_error_names_the_topic_that_has_refused_and_only_a_bad_record_is_one_of_data() {
+    fn the_error_names_the_topic_and_only_bad_records_are_data_errors() {
         for (code, is_of_data) in [(ErrorCode::MessageTooLarge, true), (ErrorCode::TopicAuthorizationFailed, false)] {
             let bystander = refused("good", TransactionError::Abortable(Box::new(code.into())).into());
             let outcomes = [bystander, refused("narrow", code.into())];
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_list_that_has_describe_can_deny_writing() {
+    fn authorized_operations_are_trusted_only_with_describe() {
         assert_eq!([0, 1 << 8, (1 << 8) | (1 << 4)].map(lacks_write), [false, true, false]);
     }
 }

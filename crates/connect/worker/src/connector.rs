@@ -9,7 +9,7 @@ use ottla_connect_api::{ConnectError, Connector, Properties, Result};
 use ottla_connect_core::config::ConnectorConfig;
 use ottla_connect_rest::bodies::TargetState;
 
-use super::control::Order;
+use super::control::Command;
 use super::run::Run;
 use super::status::RunState;
 
@@ -22,12 +22,12 @@ const MAX_TASK_CONFIGS_BYTES: usize = 64 << 20;
 pub(super) async fn run(run: &Run, config: &ConnectorConfig) -> Result<()> {
     tokio::select! {
         biased;
-        _ = run.control.other_than(Order::Have(TargetState::Started)) => Ok(()),
-        result = divide_work(run, config) => result,
+        _ = run.control.other_than(Command::SetState(TargetState::Started)) => Ok(()),
+        result = generate_task_configs(run, config) => result,
     }
 }
 
-async fn divide_work(run: &Run, config: &ConnectorConfig) -> Result<()> {
+async fn generate_task_configs(run: &Run, config: &ConnectorConfig) -> Result<()> {
     let (mut connector, is_source): (Box<dyn Connector>, bool) = match &config.plugin.factory {
         Factory::Source(make) => (make(), true),
         Factory::Sink(make) => (make(), false),

@@ -5,44 +5,44 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
-    Have(TargetState),
+pub(super) enum Command {
+    SetState(TargetState),
     /// Shut down. At the deadline, a task stops waiting for its records and commits.
     End(Instant),
 }
 
-pub(super) struct Control(watch::Receiver<Order>);
+pub(super) struct Control(watch::Receiver<Command>);
 
 impl Control {
-    pub(super) fn new(target: TargetState) -> (watch::Sender<Order>, Control) {
-        let (sender, receiver) = watch::channel(Order::Have(target));
+    pub(super) fn new(target: TargetState) -> (watch::Sender<Command>, Control) {
+        let (sender, receiver) = watch::channel(Command::SetState(target));
         (sender, Control(receiver))
     }
 
-    pub(super) fn order(&self) -> Order {
+    pub(super) fn order(&self) -> Command {
         *self.0.borrow()
     }
 
     pub(super) fn is_ending(&self) -> bool {
-        matches!(self.order(), Order::End(_))
+        matches!(self.order(), Command::End(_))
     }
 
     /// Waits for a command that matches `is_awaited`. A dropped worker means shutdown.
-    async fn until(&self, is_awaited: impl FnMut(&Order) -> bool) -> Order {
-        self.0.clone().wait_for(is_awaited).await.map_or_else(|_| Order::End(Instant::now()), |order| *order)
+    async fn until(&self, is_awaited: impl FnMut(&Command) -> bool) -> Command {
+        self.0.clone().wait_for(is_awaited).await.map_or_else(|_| Command::End(Instant::now()), |order| *order)
     }
 
-    pub(super) async fn other_than(&self, order: Order) -> Order {
+    pub(super) async fn other_than(&self, order: Command) -> Command {
         self.until(|now| *now != order).await
     }
 
     pub(super) async fn ending(&self) {
-        self.until(|order| matches!(order, Order::End(_))).await;
+        self.until(|order| matches!(order, Command::End(_))).await;
     }
 
     /// Waits until the shutdown deadline has passed.
     pub(super) async fn overdue(&self) {
-        if let Order::End(moment) = self.until(|order| matches!(order, Order::End(_))).await {
+        if let Command::End(moment) = self.until(|order| matches!(order, Command::End(_))).await {
             tokio::time::sleep_until(moment).await;
         }
     }

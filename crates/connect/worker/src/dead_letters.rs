@@ -32,7 +32,7 @@ use super::topics::{connect_admin, create, is_missing};
 
 const MAX_UNCONFIRMED: usize = 1000;
 /// How long a write may take before the task warns and checks that the queue exists.
-const PATIENCE: Duration = Duration::from_secs(5);
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size limit of a new queue and its producer. The input topics' limit is too low, because a
 /// dead letter has extra headers and the original may have been compressed.
 const MAX_LETTER_BYTES: &str = "67108864";
@@ -40,12 +40,12 @@ const MAX_LETTER_BYTES: &str = "67108864";
 const MAX_TIME_SHIFT_MS: u64 = 60_000;
 /// The maximum error message length in the substitute for an oversized dead letter.
 const SHORT_MESSAGE: usize = 200;
-/// How many leading [`Facts::headers`] identify the connector and the record's position.
-const PLACE_HEADERS: usize = 4;
+/// How many leading [`ErrorContext::headers`] identify the connector and the record's position.
+const POSITION_HEADERS: usize = 4;
 const HEADERS: &str = "__connect.errors.";
 
 /// The error context that a dead letter's headers carry.
-struct Facts {
+struct ErrorContext {
     origin: Origin,
     timestamp: i64,
     bytes: usize,
@@ -55,9 +55,9 @@ struct Facts {
     message: String,
 }
 
-impl Facts {
+impl ErrorContext {
     fn headers(&self, task: &TaskId) -> [RecordHeader; 10] {
-        let Facts { origin, exception, message, .. } = self;
+        let ErrorContext { origin, exception, message, .. } = self;
         [
             header("topic", origin.partition.topic.clone()),
             header("partition", origin.partition.partition.to_string()),
@@ -87,7 +87,7 @@ pub(super) struct DeadLetters {
     reporter: Arc<Reporter>,
     /// `None` if the sink fails on bad records, so that none is skipped.
     ledger: Option<Arc<TaskLedger>>,
-    unconfirmed: Vec<(Delivery, Facts)>,
+    unconfirmed: Vec<(Delivery, ErrorContext)>,
     pub(super) has_failed: bool,
 }
 
@@ -127,7 +127,7 @@ impl DeadLetters {
             self.confirm().await?;
         }
         let (key, value) = (raw.key.as_deref(), raw.value.as_deref());
-        let facts = Facts {
+        let facts = ErrorContext {
             origin: Origin::new(TopicPartition::new(&*raw.topic, raw.partition), raw.offset),
             timestamp: raw.timestamp,
             bytes: key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len),
@@ -142,7 +142,7 @@ impl DeadLetters {
         }
         let mut timestamp = Some(raw.timestamp).filter(|timestamp| *timestamp >= 0);
         if !self.like_kafka
-            && let Some(own) = timestamp.take_if(|own| !may_date_letter(*own, raw))
+            && let Some(own) = timestamp.take_if(|own| !can_keep_timestamp(*own, raw))
         {
             headers.push(header("timestamp", own.to_string()));
         }
@@ -168,7 +168,7 @@ impl DeadLetters {
     /// Waits until the brokers have all dead letters. After an error, nothing may be committed.
     pub(super) async fn confirm(&mut self) -> Result<()> {
         for (delivery, facts) in std::mem::take(&mut self.unconfirmed) {
-            if let Err(error) = self.arrival(delivery).await {
+            if let Err(error) = self.await_ack(delivery).await {
                 self.substitute(facts, &error).await?;
             }
         }
@@ -177,15 +177,15 @@ impl DeadLetters {
 
     /// Waits for a dead letter's acknowledgement. The producer would wait forever if the queue was
     /// deleted, and only a new task re-creates it.
-    async fn arrival(&self, delivery: Delivery) -> Result<(), ClientError> {
+    async fn await_ack(&self, delivery: Delivery) -> Result<(), ClientError> {
         let (mut delivered, cluster) = (std::pin::pin!(delivery.wait()), self.producer.cluster());
         loop {
-            if let Ok(result) = timeout(PATIENCE, &mut delivered).await {
+            if let Ok(result) = timeout(STALL_TIMEOUT, &mut delivered).await {
                 return result.map(drop);
             }
             self.reporter.warn(&format!("waiting for the brokers to acknowledge a dead letter in {}", self.topic));
             cluster.expire_topic(&self.topic);
-            let found = timeout(PATIENCE, cluster.topic(&self.topic, AutoCreate::Never)).await;
+            let found = timeout(STALL_TIMEOUT, cluster.topic(&self.topic, AutoCreate::Never)).await;
             if let Ok(Err(error)) = found
                 && error.is(ErrorCode::UnknownTopicOrPartition)
             {
@@ -196,13 +196,13 @@ impl DeadLetters {
 
     /// Replaces an oversized dead letter with just its error context or, if that is still too
     /// large, just the record's position.
-    async fn substitute(&mut self, mut facts: Facts, error: &ClientError) -> Result<()> {
+    async fn substitute(&mut self, mut facts: ErrorContext, error: &ClientError) -> Result<()> {
         if !is_too_large(error) {
             return Err(self.unwritten(error));
         }
         facts.message.truncate(facts.message.floor_char_boundary(SHORT_MESSAGE));
         let mut headers = Vec::from(facts.headers(&self.task));
-        let place = headers[..PLACE_HEADERS].to_vec();
+        let place = headers[..POSITION_HEADERS].to_vec();
         headers.push(header("timestamp", facts.timestamp.to_string()));
         let mut written = self.write_small(&facts, headers).await;
         if written.as_ref().is_err_and(is_too_large) {
@@ -210,26 +210,26 @@ impl DeadLetters {
         }
         written.map_err(|error| self.unwritten(&error))?;
         let problem = format!("a bad record is too large for {}, so its letter only says where it is", self.topic);
-        let cure = format!(
+        let suggested_fix = format!(
             "read it there before retention deletes it; raise max.message.bytes of {}, and producer.override.max.request.size if it is set",
             self.topic
         );
-        self.enter("dead-letter-without-record", &facts, problem, cure);
+        self.enter("dead-letter-without-record", &facts, problem, suggested_fix);
         Ok(())
     }
 
-    async fn write_small(&self, facts: &Facts, mut headers: Vec<RecordHeader>) -> Result<(), ClientError> {
+    async fn write_small(&self, facts: &ErrorContext, mut headers: Vec<RecordHeader>) -> Result<(), ClientError> {
         headers.push(header("omitted.bytes", facts.bytes.to_string()));
         // A compacted topic rejects records without a key.
         let key = format!("{}@{}", facts.origin.partition, facts.origin.offset);
         let letter = ProducerRecord { topic: &self.topic, key: Some(key.as_bytes()), headers: &headers, ..ProducerRecord::default() };
         let delivery = self.producer.send(letter).await?;
-        self.arrival(delivery).await
+        self.await_ack(delivery).await
     }
 
-    fn enter(&self, kind: &'static str, facts: &Facts, problem: String, cure: String) {
+    fn enter(&self, kind: &'static str, facts: &ErrorContext, problem: String, suggested_fix: String) {
         if let Some(ledger) = &self.ledger {
-            ledger.record(&Discrepancy::new(kind, &facts.origin.partition.topic, problem, cure), Some(&facts.origin));
+            ledger.record(&Discrepancy::new(kind, &facts.origin.partition.topic, problem, suggested_fix), Some(&facts.origin));
         }
     }
 
@@ -245,7 +245,7 @@ fn is_too_large(error: &ClientError) -> bool {
 
 /// Returns whether a dead letter can keep the original timestamp. Retention counts from it, the
 /// queue may reject a future one, and a record that is itself a dead letter may carry another.
-fn may_date_letter(timestamp: i64, raw: &ConsumerRecord) -> bool {
+fn can_keep_timestamp(timestamp: i64, raw: &ConsumerRecord) -> bool {
     let names_time = |header: &RecordHeader| header.key.strip_prefix(HEADERS.as_bytes()) == Some(b"timestamp".as_slice());
     timestamp.abs_diff(SystemClock::new().now_ms()) <= MAX_TIME_SHIFT_MS && !raw.headers.iter().any(names_time)
 }

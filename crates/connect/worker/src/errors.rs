@@ -28,20 +28,20 @@ pub(super) struct StageError {
 }
 
 #[derive(Default)]
-pub(super) struct Tries {
+pub(super) struct RetryState {
     first_failure: Option<Instant>,
     failures: u32,
     is_of_task: bool,
 }
 
-impl Tries {
+impl RetryState {
     /// Unlimited retries: `errors.retry.timeout` covers only converters and transforms.
-    pub(super) fn of_task() -> Tries {
-        Tries { is_of_task: true, ..Tries::default() }
+    pub(super) fn of_task() -> RetryState {
+        RetryState { is_of_task: true, ..RetryState::default() }
     }
 }
 
-pub(super) struct Errors {
+pub(super) struct ErrorHandler {
     reporter: Arc<Reporter>,
     /// `None` is forever.
     retry_timeout: Option<Duration>,
@@ -50,20 +50,20 @@ pub(super) struct Errors {
     logs_each: bool,
     logs_records: bool,
     /// The number of skipped records not yet logged.
-    unmentioned: u64,
+    unlogged: u64,
     last_summary: Option<Instant>,
 }
 
-impl Errors {
-    pub(super) fn new(values: &Config, reporter: Arc<Reporter>) -> Errors {
-        Errors {
+impl ErrorHandler {
+    pub(super) fn new(values: &Config, reporter: Arc<Reporter>) -> ErrorHandler {
+        ErrorHandler {
             reporter,
             retry_timeout: (values.integer("errors.retry.timeout") >= 0).then(|| values.millis("errors.retry.timeout")),
             max_delay: values.millis("errors.retry.delay.max.ms").max(Duration::from_millis(1)),
             tolerates: values.string("errors.tolerance") == "all",
             logs_each: values.boolean("errors.log.enable"),
             logs_records: values.boolean("errors.log.include.messages"),
-            unmentioned: 0,
+            unlogged: 0,
             last_summary: None,
         }
     }
@@ -74,7 +74,7 @@ impl Errors {
     }
 
     /// Returns the backoff before the next retry, or the error if there is no retry.
-    pub(super) fn pause(&self, tries: &mut Tries, error: ConnectError) -> Result<Duration> {
+    pub(super) fn pause(&self, tries: &mut RetryState, error: ConnectError) -> Result<Duration> {
         let spent = tries.first_failure.get_or_insert_with(Instant::now).elapsed();
         let left = self.retry_timeout.filter(|_| !tries.is_of_task).map_or(Duration::MAX, |limit| limit.saturating_sub(spent));
         if error.kind() != ErrorKind::Retriable || left.is_zero() {
@@ -101,14 +101,14 @@ impl Errors {
             return Err(ConnectError::data(format!("Tolerance exceeded in error handler: {cause}. errors.tolerance=all would skip it")));
         }
         self.reporter.counts.add(Count::Skipped, 1);
-        self.unmentioned += 1;
+        self.unlogged += 1;
         if self.logs_each || self.last_summary.is_some_and(|moment| moment.elapsed() < SUMMARY_INTERVAL) {
             self.reporter.note(&format!("skipped a record: {cause}"));
         } else {
             let count =
-                if self.unmentioned == 1 { "a record".to_owned() } else { format!("{} records, of which the last", self.unmentioned) };
+                if self.unlogged == 1 { "a record".to_owned() } else { format!("{} records, of which the last", self.unlogged) };
             self.reporter.warn(&format!("skipped {count}: {cause}"));
-            (self.unmentioned, self.last_summary) = (0, Some(Instant::now()));
+            (self.unlogged, self.last_summary) = (0, Some(Instant::now()));
         }
         Ok(())
     }

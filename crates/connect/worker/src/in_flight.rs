@@ -19,7 +19,7 @@ const MAX_BYTES: usize = 4 << 20;
 const RECORD_BYTES: usize = 64;
 const BATCH_BYTES: usize = 4096;
 
-pub(super) struct Refusal {
+pub(super) struct RejectedRecord {
     /// The record's index in its batch.
     pub(super) index: usize,
     /// `None` if the producer has not taken it.
@@ -28,24 +28,24 @@ pub(super) struct Refusal {
 }
 
 /// Records that were handed to the producer. One that was filtered or skipped is `None`.
-pub(super) struct Sent {
+pub(super) struct SentBatch {
     pub(super) records: Vec<Option<Encoded>>,
     pub(super) deliveries: Vec<Option<Delivery>>,
-    pub(super) refusals: Vec<Refusal>,
+    pub(super) refusals: Vec<RejectedRecord>,
     pub(super) bytes: usize,
 }
 
-/// The delivery results of a [`Sent`].
+/// The delivery results of a [`SentBatch`].
 pub(super) struct Outcome {
     pub(super) records: Vec<Option<Encoded>>,
     pub(super) written: Vec<Option<Written>>,
     /// Sorted by record index.
-    pub(super) refusals: Vec<Refusal>,
+    pub(super) refusals: Vec<RejectedRecord>,
 }
 
-impl Sent {
+impl SentBatch {
     pub(super) async fn outcome(self) -> Outcome {
-        let Sent { records, deliveries, mut refusals, .. } = self;
+        let SentBatch { records, deliveries, mut refusals, .. } = self;
         let mut written = Vec::with_capacity(deliveries.len());
         for (index, delivery) in deliveries.into_iter().enumerate() {
             let mut place = None;
@@ -53,7 +53,7 @@ impl Sent {
                 let partition = delivery.partition();
                 match delivery.wait().await {
                     Ok(stored) => place = stored.offset.map(|offset| Written { partition, offset }),
-                    Err(error) => refusals.push(Refusal { index, partition: Some(partition), error }),
+                    Err(error) => refusals.push(RejectedRecord { index, partition: Some(partition), error }),
                 }
             }
             written.push(place);
@@ -64,12 +64,12 @@ impl Sent {
 }
 
 impl Outcome {
-    pub(super) fn topic_of(&self, refusal: &Refusal) -> &str {
+    pub(super) fn topic_of(&self, refusal: &RejectedRecord) -> &str {
         self.records[refusal.index].as_ref().map_or("", |record| &*record.topic)
     }
 }
 
-pub(super) struct Acknowledged {
+pub(super) struct AckedBatch {
     pub(super) outcome: Outcome,
     pub(super) offsets: Offsets,
     /// The time of its last record.
@@ -77,7 +77,7 @@ pub(super) struct Acknowledged {
 }
 
 struct Batch {
-    results: Pin<Box<dyn Future<Output = Acknowledged> + Send>>,
+    results: Pin<Box<dyn Future<Output = AckedBatch> + Send>>,
     bytes: usize,
     /// When it was sent, or last found late.
     since: Instant,
@@ -90,10 +90,10 @@ pub(super) struct InFlight {
 }
 
 impl InFlight {
-    pub(super) fn push(&mut self, sent: Sent, offsets: Offsets, record_ms: Option<i64>) {
+    pub(super) fn push(&mut self, sent: SentBatch, offsets: Offsets, record_ms: Option<i64>) {
         let bytes = sent.bytes + sent.records.len() * RECORD_BYTES + BATCH_BYTES;
         self.bytes += bytes;
-        let results = async move { Acknowledged { outcome: sent.outcome().await, offsets, record_ms } };
+        let results = async move { AckedBatch { outcome: sent.outcome().await, offsets, record_ms } };
         self.batches.push_back(Batch { results: Box::pin(results), bytes, since: Instant::now() });
     }
 
@@ -106,14 +106,14 @@ impl InFlight {
     }
 
     /// Returns true each time that the oldest batch has waited for another such interval.
-    pub(super) fn is_late(&mut self, patience: Duration) -> bool {
-        let Some(oldest) = self.batches.front_mut().filter(|oldest| oldest.since.elapsed() >= patience) else { return false };
+    pub(super) fn is_late(&mut self, timeout: Duration) -> bool {
+        let Some(oldest) = self.batches.front_mut().filter(|oldest| oldest.since.elapsed() >= timeout) else { return false };
         oldest.since = Instant::now();
         true
     }
 
     /// Waits for the oldest batch, if there is one. Dropping the future loses nothing.
-    pub(super) async fn next(&mut self) -> Option<Acknowledged> {
+    pub(super) async fn next(&mut self) -> Option<AckedBatch> {
         let oldest = self.batches.front_mut()?;
         let acknowledged = oldest.results.as_mut().await;
         self.bytes -= oldest.bytes;
@@ -124,12 +124,12 @@ impl InFlight {
 
 /// A batch's record offsets in an open transaction. Run-length encoded, because a whole snapshot
 /// may be one transaction.
-pub(super) struct Runs(Vec<(Option<Written>, u32)>);
+pub(super) struct OffsetRuns(Vec<(Option<Written>, u32)>);
 
-impl Runs {
-    pub(super) fn new(written: &[Option<Written>]) -> Runs {
+impl OffsetRuns {
+    pub(super) fn new(written: &[Option<Written>]) -> OffsetRuns {
         let runs = written.chunk_by(|one, next| advanced(*one, 1) == *next);
-        Runs(runs.map(|run| (run[0], run.len() as u32)).collect())
+        OffsetRuns(runs.map(|run| (run[0], run.len() as u32)).collect())
     }
 
     pub(super) fn written(&self) -> Vec<Option<Written>> {
@@ -146,10 +146,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_keep_each_place() {
+    fn offset_runs_round_trip() {
         let at = |partition, offset| Some(Written { partition, offset });
         let written = [at(0, 5), at(0, 6), None, None, at(0, 7), at(1, 8), at(1, 9), at(1, 11)];
-        let runs = Runs::new(&written);
+        let runs = OffsetRuns::new(&written);
         assert_eq!((runs.0.len(), runs.written()), (5, written.to_vec()));
     }
 }

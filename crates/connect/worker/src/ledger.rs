@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use ottla_connect_api::ErrorKind;
 use ottla_connect_api::internal::{Discrepancy, Ledger, SnapshotProgress, SnapshotRequest, Snapshots};
-use ottla_connect_core::storage::{Entry, EntryKey, Sighting, Snapshot, SnapshotState, StatusRecord, StatusStore};
+use ottla_connect_core::storage::{Entry, EntryKey, Occurrence, Snapshot, SnapshotState, StatusRecord, StatusStore};
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 use tokio::runtime::Handle;
@@ -32,7 +32,7 @@ const KEPT_SNAPSHOTS: usize = 100;
 /// The time between two writes that only raise counts.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How long a commit waits for the store. Records must go on flowing while it is unreachable.
-const PATIENCE: Duration = Duration::from_secs(5);
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 struct Unstored {
@@ -83,32 +83,32 @@ impl TaskLedger {
 
     /// Counts an occurrence, with or without an offset.
     pub(super) fn record(&self, discrepancy: &Discrepancy, offset: Option<&dyn Display>) {
-        self.add_aloud(discrepancy, 1, offset);
+        self.add_and_warn(discrepancy, 1, offset);
     }
 
     /// Warns if the entry is new to this task.
-    fn add_aloud(&self, discrepancy: &Discrepancy, count: u64, offset: Option<&dyn Display>) {
+    fn add_and_warn(&self, discrepancy: &Discrepancy, count: u64, offset: Option<&dyn Display>) {
         if self.add(discrepancy, count, offset) {
             self.reporter.warn(&discrepancy.to_string());
         }
     }
 
     /// Counts a record that `errors.tolerance` has skipped, of which the caller warns.
-    pub(super) fn record_skipped(&self, topic: &str, cure: String, offset: Option<&dyn Display>) {
+    pub(super) fn record_skipped(&self, topic: &str, suggested_fix: String, offset: Option<&dyn Display>) {
         let problem = "errors.tolerance=all has skipped a record";
-        self.add(&Discrepancy::new("skipped-record", topic, problem, cure), 1, offset);
+        self.add(&Discrepancy::new("skipped-record", topic, problem, suggested_fix), 1, offset);
     }
 
     /// Returns whether the task has yet to warn of this entry.
     fn add(&self, discrepancy: &Discrepancy, count: u64, offset: Option<&dyn Display>) -> bool {
-        let Discrepancy { kind, table, column, problem, cure } = discrepancy;
+        let Discrepancy { kind, table, column, problem, suggested_fix } = discrepancy;
         let mut key = EntryKey {
-            table: cut(table),
-            column: column.as_deref().map(cut),
+            table: truncate(table),
+            column: column.as_deref().map(truncate),
             kind: (*kind).to_owned(),
             task: task_of(&self.reporter.subject),
         };
-        let sighting = Sighting { offset: offset.map(ToString::to_string), timestamp: SystemClock::new().now_ms() };
+        let sighting = Occurrence { offset: offset.map(ToString::to_string), timestamp: SystemClock::new().now_ms() };
         let mut state = self.state.lock();
         if state.known.len() >= MAX_ENTRIES && !state.known.contains_key(&key) {
             (key.table, key.column) = (OTHER_TABLES.to_owned(), None);
@@ -122,8 +122,8 @@ impl TaskLedger {
         let is_first = state.known.insert(key.clone(), true) != Some(true);
         if let Some(statuses) = &self.statuses {
             let is_stored = statuses.read().ledgers.get(self.connector()).is_some_and(|ledger| ledger.contains_key(&key));
-            let (problem, cure) = (self.reporter.shown(problem), self.reporter.shown(cure));
-            state.unstored.entries.insert(key, Entry { problem, cure, count, first: sighting.clone(), last: sighting });
+            let (problem, suggested_fix) = (self.reporter.shown(problem), self.reporter.shown(suggested_fix));
+            state.unstored.entries.insert(key, Entry { problem, suggested_fix, count, first: sighting.clone(), last: sighting });
             self.write_soon(&mut state, !is_stored);
         }
         is_first
@@ -143,7 +143,7 @@ impl TaskLedger {
     pub(super) async fn settle(&self) {
         let awaited = std::mem::take(&mut self.state.lock().awaited);
         if awaited > *self.written.borrow() {
-            let _ = timeout(PATIENCE, self.written.subscribe().wait_for(|written| *written >= awaited)).await;
+            let _ = timeout(STORE_TIMEOUT, self.written.subscribe().wait_for(|written| *written >= awaited)).await;
         }
     }
 
@@ -225,7 +225,7 @@ impl TaskLedger {
 }
 
 /// Truncates a name to fit in a record key. Field names can be arbitrarily long.
-fn cut(name: &str) -> String {
+fn truncate(name: &str) -> String {
     name[..name.floor_char_boundary(MAX_NAME)].to_owned()
 }
 
@@ -235,7 +235,7 @@ fn task_of(subject: &Subject) -> Option<u32> {
 
 impl Ledger for TaskLedger {
     fn enter(&self, discrepancy: &Discrepancy, offset: Option<&dyn Display>) {
-        self.add_aloud(discrepancy, u64::from(offset.is_some()), offset);
+        self.add_and_warn(discrepancy, u64::from(offset.is_some()), offset);
     }
 }
 
@@ -262,7 +262,7 @@ impl Snapshots for TaskLedger {
             SnapshotProgress::Running(rows) => (SnapshotState::Running, rows, None),
             SnapshotProgress::Done(rows) => (SnapshotState::Done, rows, None),
             SnapshotProgress::Failed(error) => {
-                self.reporter.warn(&format!("cannot read {} again: {error}", inert::line(&table)));
+                self.reporter.warn(&format!("cannot read {} again: {error}", escape::line(&table)));
                 (SnapshotState::Failed, 0, Some(self.reporter.shown(&error)))
             }
         };

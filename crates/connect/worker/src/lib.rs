@@ -2,11 +2,11 @@
 //!
 //! `runtime` starts and stops them, and a `supervisor` restarts each after a failure. `connector`,
 //! `source` and `sink` are the main loops. `offsets` stores source offsets, `ledger` data
-//! discrepancies, and `progress` lag. `admission`, `seats` and `threads` isolate connectors.
+//! discrepancies, and `progress` lag. `admission`, `slots` and `threads` isolate connectors.
 
 mod aborts;
 mod admission;
-mod beginnings;
+mod initial_offsets;
 mod connector;
 mod control;
 mod counts;
@@ -16,15 +16,15 @@ mod in_flight;
 mod ledger;
 mod log_ends;
 mod offsets;
-mod pace;
+mod poll_limit;
 mod progress;
-mod refusals;
+mod rejections;
 mod reporter;
 mod resets;
 mod restarts;
 mod run;
 mod runtime;
-mod seats;
+mod slots;
 mod sink;
 mod sink_member;
 mod source;
@@ -37,7 +37,7 @@ mod topics;
 
 pub use self::counts::{Count, Counts};
 pub use self::offsets::{OffsetChanges, fuzz};
-pub use self::progress::Standing;
+pub use self::progress::ProgressSnapshot;
 pub use self::run::SourceGate;
 pub use self::runtime::Worker;
 pub use self::status::{Report, RunState, StatusListener, TaskId};

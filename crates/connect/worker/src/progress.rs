@@ -9,13 +9,13 @@ use ottla_wire::internal::sync::Mutex;
 
 /// A sink's committed offset and the log end offset of a partition, if known.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Extent {
+pub(super) struct LagOffsets {
     /// The offset of the first record that a new task would get.
     pub(super) committed: Option<i64>,
     pub(super) end: Option<i64>,
 }
 
-impl Extent {
+impl LagOffsets {
     fn lag(self) -> Option<i64> {
         Some(self.end?.saturating_sub(self.committed?).max(0))
     }
@@ -23,7 +23,7 @@ impl Extent {
 
 /// A snapshot of a task's progress. Times are milliseconds since the epoch.
 #[derive(Clone, Default)]
-pub struct Standing {
+pub struct ProgressSnapshot {
     /// The time of the last record that the task has delivered.
     pub last_record_ms: Option<i64>,
     pub last_commit_ms: Option<i64>,
@@ -33,10 +33,10 @@ pub struct Standing {
     pub active_records: usize,
     /// The number of source partitions held back because the brokers reject their records.
     pub held_partitions: usize,
-    pub(super) partitions: BTreeMap<TopicPartition, Extent>,
+    pub(super) partitions: BTreeMap<TopicPartition, LagOffsets>,
 }
 
-impl Standing {
+impl ProgressSnapshot {
     pub fn partition_count(&self) -> usize {
         self.partitions.len()
     }
@@ -54,14 +54,14 @@ impl Standing {
 }
 
 #[derive(Default)]
-pub struct Progress(Mutex<Standing>);
+pub struct Progress(Mutex<ProgressSnapshot>);
 
 impl Progress {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Standing> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, ProgressSnapshot> {
         self.0.lock()
     }
 
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> ProgressSnapshot {
         self.lock().clone()
     }
 
@@ -119,9 +119,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_commit_that_moves_an_offset_has_a_time() {
+    fn commit_time_changes_only_when_an_offset_moves() {
         let (progress, partition) = (Progress::default(), TopicPartition::new("t", 0));
-        progress.lock().partitions.insert(partition.clone(), Extent { committed: Some(1), end: Some(4) });
+        progress.lock().partitions.insert(partition.clone(), LagOffsets { committed: Some(1), end: Some(4) });
         for (offset, has_time, lag) in [(1, false, 3), (2, true, 2)] {
             progress.sink_committed(&SinkOffsets::from([(partition.clone(), offset)]));
             assert_eq!((progress.standing().last_commit_ms.is_some(), progress.standing().lag()), (has_time, Some(lag)));
@@ -130,10 +130,10 @@ mod tests {
 
     #[test]
     fn a_partition_whose_end_is_unknown_has_no_lag_and_leaves_the_sum_unknown() {
-        let mut standing = Standing::default();
+        let mut standing = ProgressSnapshot::default();
         assert_eq!(standing.lag(), None);
         for (index, committed, end, sum) in [(0, 2, Some(5), Some(3)), (1, 9, Some(8), Some(3)), (2, 0, None, None)] {
-            standing.partitions.insert(TopicPartition::new("t", index), Extent { committed: Some(committed), end });
+            standing.partitions.insert(TopicPartition::new("t", index), LagOffsets { committed: Some(committed), end });
             assert_eq!(standing.lag(), sum);
         }
         assert_eq!(standing.lags().map(|(_, lag)| lag).collect::<Vec<_>>(), [3, 0]);

@@ -53,17 +53,17 @@ struct State {
     trace: Option<String>,
     last_error: Option<LastError>,
     /// The config warnings. They remain valid, so later messages do not replace them.
-    about_keys: Option<LastError>,
+    config_warning: Option<LastError>,
     redactor: Redactor,
     /// Whether a warning was reported a moment ago, so that the next one has to wait.
-    is_quiet: bool,
+    is_throttled: bool,
     has_waiting_warning: bool,
 }
 
 impl State {
     fn shown_error(&self) -> Option<LastError> {
-        let (Some(last), Some(keys)) = (&self.last_error, &self.about_keys) else {
-            return self.last_error.clone().or_else(|| self.about_keys.clone());
+        let (Some(last), Some(keys)) = (&self.last_error, &self.config_warning) else {
+            return self.last_error.clone().or_else(|| self.config_warning.clone());
         };
         let message = format!("{}. In its config: {}", last.message.trim_end_matches('.'), keys.message);
         Some(LastError { message, timestamp: last.timestamp })
@@ -146,11 +146,11 @@ impl Reporter {
     /// Reports the warnings about a config, unless an earlier run has.
     pub(super) fn warn_of_keys(self: &Arc<Self>, message: &str) {
         let message = self.shown(message);
-        if self.state.lock().about_keys.as_ref().is_some_and(|earlier| earlier.message == message) {
+        if self.state.lock().config_warning.as_ref().is_some_and(|earlier| earlier.message == message) {
             return;
         }
         tracing::warn!("{}: {message}", self.subject);
-        self.remember(message, |state| &mut state.about_keys);
+        self.remember(message, |state| &mut state.config_warning);
     }
 
     /// Schedules a warning in case startup hangs, which would leave the job without a status.
@@ -186,19 +186,19 @@ impl Reporter {
             return;
         }
         *place(&mut state) = Some(dated(message));
-        state.has_waiting_warning = std::mem::replace(&mut state.is_quiet, true);
+        state.has_waiting_warning = std::mem::replace(&mut state.is_throttled, true);
         if !state.has_waiting_warning {
             self.publish(&state);
-            self.runtime.spawn(self.clone().end_quiet());
+            self.runtime.spawn(self.clone().end_throttle());
         }
     }
 
-    async fn end_quiet(self: Arc<Self>) {
+    async fn end_throttle(self: Arc<Self>) {
         loop {
             tokio::time::sleep(WARNING_INTERVAL).await;
             let mut state = self.state.lock();
-            state.is_quiet = std::mem::take(&mut state.has_waiting_warning) && state.state != Some(RunState::Unassigned);
-            if !state.is_quiet {
+            state.is_throttled = std::mem::take(&mut state.has_waiting_warning) && state.state != Some(RunState::Unassigned);
+            if !state.is_throttled {
                 return;
             }
             self.publish(&state);
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn a_later_message_precedes_the_warnings_about_keys() {
         let at = |message: &str, timestamp| Some(LastError { message: message.to_owned(), timestamp });
-        let mut state = State { about_keys: at("a has no effect.", 1), ..State::default() };
+        let mut state = State { config_warning: at("a has no effect.", 1), ..State::default() };
         assert_eq!(state.shown_error(), at("a has no effect.", 1));
         state.last_error = at("cannot connect", 2);
         assert_eq!(state.shown_error(), at("cannot connect. In its config: a has no effect.", 2));

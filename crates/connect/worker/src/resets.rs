@@ -19,7 +19,7 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use super::run::Run;
 
 /// How long a look-up may take. After that the consumer reports the position again.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Policy {
@@ -54,26 +54,26 @@ impl Policy {
     }
 }
 
-struct Stray {
+struct OutOfRange {
     offset: i64,
     /// The offset at which the log diverged, if it was truncated.
     common_end: Option<i64>,
 }
 
-pub(super) struct Resets {
+pub(super) struct OffsetResets {
     pub(super) policy: Policy,
     /// The assigned partitions that have had a position.
     pub(super) placed: BTreeSet<TopicPartition>,
     /// The partitions that this task has committed. Only deleting the topic removes that offset.
     pub(super) stored: BTreeSet<TopicPartition>,
-    strays: BTreeMap<TopicPartition, Stray>,
+    strays: BTreeMap<TopicPartition, OutOfRange>,
     /// The re-created topics that have not been reported yet.
     replaced: BTreeSet<String>,
 }
 
-impl Resets {
-    pub(super) fn new(policy: Policy) -> Resets {
-        Resets { policy, placed: BTreeSet::new(), stored: BTreeSet::new(), strays: BTreeMap::new(), replaced: BTreeSet::new() }
+impl OffsetResets {
+    pub(super) fn new(policy: Policy) -> OffsetResets {
+        OffsetResets { policy, placed: BTreeSet::new(), stored: BTreeSet::new(), strays: BTreeMap::new(), replaced: BTreeSet::new() }
     }
 
     /// Handles a consumer error that requires an offset reset, and returns any other.
@@ -92,9 +92,9 @@ impl Resets {
                     };
                 }
             }
-            ConsumerError::OffsetOutOfRange { partition, offset } => _ = self.strays.insert(partition, Stray { offset, common_end: None }),
+            ConsumerError::OffsetOutOfRange { partition, offset } => _ = self.strays.insert(partition, OutOfRange { offset, common_end: None }),
             ConsumerError::LogTruncation { partition, offset, end_offset } => {
-                self.strays.insert(partition, Stray { offset, common_end: end_offset });
+                self.strays.insert(partition, OutOfRange { offset, common_end: end_offset });
             }
             error => return Err(error),
         }
@@ -119,7 +119,7 @@ impl Resets {
             run.reporter.warn(&format!("{topic} was deleted and made again; any unread records of the old topic are gone{skipped}"));
         }
         let mut moved = Vec::new();
-        for (partition, Stray { offset, common_end }) in std::mem::take(&mut self.strays) {
+        for (partition, OutOfRange { offset, common_end }) in std::mem::take(&mut self.strays) {
             if self.position(consumer, &partition) != Ok(Some(offset)) {
                 continue;
             }
@@ -150,14 +150,14 @@ impl Resets {
 
 async fn look_up(consumer: &Consumer, partition: &TopicPartition, spec: OffsetSpec) -> Option<i64> {
     let specs = BTreeMap::from([(partition.clone(), spec)]);
-    Some(consumer.available_offsets(&specs, PATIENCE).await.remove(partition)?.ok()?.offset)
+    Some(consumer.available_offsets(&specs, LOOKUP_TIMEOUT).await.remove(partition)?.ok()?.offset)
 }
 
 fn report(run: &Run, partition: &TopicPartition, offset: i64, start: i64, next: i64) {
-    let enter = |kind: &'static str, missed: Range<i64>, problem: &str, cure: &str| {
+    let enter = |kind: &'static str, missed: Range<i64>, problem: &str, suggested_fix: &str| {
         if !missed.is_empty() {
             let offsets = format!("{partition}@{}-{}", missed.start, missed.end - 1);
-            run.ledger.record(&Discrepancy::new(kind, &partition.topic, problem, cure), Some(&offsets));
+            run.ledger.record(&Discrepancy::new(kind, &partition.topic, problem, suggested_fix), Some(&offsets));
         }
     };
     enter(
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_policy_of_the_client_is_read() {
+    fn every_reset_policy_is_parsed() {
         let policies = [Policy::Earliest, Policy::Latest, Policy::None, Policy::ByDuration(26 * 3_600_000)];
         assert_eq!(["earliest", "latest", "none", "by_duration:P1DT2H"].map(Policy::of), policies);
     }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use ottla_connect_api::{ConnectError, ErrorKind, Properties};
-use ottla_connect_core::config::{Resolved, WorkerConfig};
+use ottla_connect_core::config::{ResolvedConfig, WorkerConfig};
 use ottla_wire::internal::Backoff;
 
-use super::run::{History, Run};
+use super::run::{RunHistory, Run};
 
 const FIRST_DELAY: Duration = Duration::from_secs(1);
 /// Multiplies the maximum backoff for a source that writes duplicates on each restart.
@@ -22,7 +22,7 @@ pub(super) struct Restarts {
 impl Restarts {
     /// Reads the connector's keys by themselves, because the rest of its config may be what fails.
     pub(super) async fn new(run: &Run) -> Restarts {
-        let resolved = Resolved::new(&run.shared.config, &run.connector_config).await;
+        let resolved = ResolvedConfig::new(&run.shared.config, &run.connector_config).await;
         Restarts::of(&run.shared.config, resolved.as_ref().map_or(&run.connector_config, |resolved| &resolved.properties))
     }
 
@@ -38,7 +38,7 @@ impl Restarts {
     }
 
     /// Returns the backoff before the next run, or the reason not to restart.
-    pub(super) fn after(&mut self, error: &ConnectError, history: &History, lasted: Duration) -> Result<Duration, &'static str> {
+    pub(super) fn after(&mut self, error: &ConnectError, history: &RunHistory, lasted: Duration) -> Result<Duration, &'static str> {
         if !self.is_enabled {
             return Err("");
         }
@@ -77,26 +77,26 @@ impl Restarts {
 mod tests {
     use super::*;
 
-    fn delays(history: &History, error: &ConnectError, runs: &[u64]) -> Vec<Option<u64>> {
+    fn delays(history: &RunHistory, error: &ConnectError, runs: &[u64]) -> Vec<Option<u64>> {
         let mut restarts = Restarts { is_enabled: true, max_delay: Duration::from_secs(5), failures: 0 };
         runs.iter().map(|seconds| restarts.after(error, history, Duration::from_secs(*seconds)).ok().map(|delay| delay.as_secs())).collect()
     }
 
     #[test]
-    fn pauses_double_and_begin_again_after_a_long_run() {
-        assert_eq!(delays(&History::default(), &ConnectError::failed(""), &[0, 0, 0, 0, 6, 0]), [1, 2, 4, 5, 1, 2].map(Some));
+    fn backoff_doubles_and_resets_after_a_long_run() {
+        assert_eq!(delays(&RunHistory::default(), &ConnectError::failed(""), &[0, 0, 0, 0, 6, 0]), [1, 2, 4, 5, 1, 2].map(Some));
     }
 
     #[test]
-    fn a_source_that_repeats_records_waits_ever_longer_or_for_a_user() {
-        let history = History { repeats_records: true, ..History::default() };
+    fn a_source_that_duplicates_records_backs_off_longer_or_stays_failed() {
+        let history = RunHistory { repeats_records: true, ..RunHistory::default() };
         assert_eq!(delays(&history, &ConnectError::failed(""), &[6; 5]), [1, 2, 4, 8, 16].map(Some));
         assert_eq!(delays(&history, &ConnectError::data(""), &[0]), [None]);
     }
 
     #[test]
     fn a_zombie_and_a_source_that_has_finished_stay_failed() {
-        for history in [History { is_zombie: true, ..History::default() }, History { is_finished: true, ..History::default() }] {
+        for history in [RunHistory { is_zombie: true, ..RunHistory::default() }, RunHistory { is_finished: true, ..RunHistory::default() }] {
             assert_eq!(delays(&history, &ConnectError::failed(""), &[0]), [None]);
         }
     }

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use ottla_client::ClientKind;
 use ottla_connect_api::{Context, Origin, Properties, Result, async_trait};
-use ottla_connect_core::config::{ConnectorConfig, Resolved, WorkerConfig, check};
+use ottla_connect_core::config::{ConnectorConfig, ResolvedConfig, WorkerConfig, check};
 use ottla_connect_core::plugins::Plugins;
 use ottla_connect_core::storage::StatusStore;
 use ottla_connect_rest::bodies::TargetState;
 use ottla_resource_limits::{Job, Jobs};
 
-use super::control::{Control, Order};
+use super::control::{Control, Command};
 use super::ledger::TaskLedger;
 use super::offsets::OffsetStore;
 use super::reporter::{Reporter, Subject};
-use super::seats::Seats;
+use super::slots::Slots;
 use super::status::{RunState, StatusListener};
 
 /// The fencing calls that an exactly-once source task makes to its herder at each start.
@@ -29,19 +29,19 @@ pub trait SourceGate: Send + Sync {
     async fn verify(&self) -> Result<()>;
 }
 
-pub(super) struct Shared {
+pub(super) struct WorkerShared {
     pub(super) config: Arc<WorkerConfig>,
     pub(super) plugins: Arc<Plugins>,
     pub(super) listener: Arc<dyn StatusListener>,
     pub(super) statuses: Arc<StatusStore>,
     pub(super) offsets: OffsetStore,
-    pub(super) seats: Seats,
+    pub(super) slots: Slots,
     pub(super) jobs: Jobs,
 }
 
 /// The context of one connector or task on this worker.
 pub(super) struct Run {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<WorkerShared>,
     pub(super) reporter: Arc<Reporter>,
     pub(super) ledger: Arc<TaskLedger>,
     pub(super) control: Control,
@@ -56,7 +56,7 @@ pub(super) struct Run {
 
 /// The state that a task carries across restarts.
 #[derive(Default)]
-pub(super) struct History {
+pub(super) struct RunHistory {
     pub(super) has_failed: bool,
     /// The records that made a sink fail.
     pub(super) bad_records: Vec<Origin>,
@@ -75,8 +75,8 @@ pub(super) struct History {
 impl Run {
     /// Resolves and checks the connector's config. From now on, no message shows its secrets.
     pub(super) async fn load(&self) -> Result<ConnectorConfig> {
-        let Shared { config, plugins, .. } = &*self.shared;
-        let resolved = Resolved::new(config, &self.connector_config).await?.hiding_passwords(plugins);
+        let WorkerShared { config, plugins, .. } = &*self.shared;
+        let resolved = ResolvedConfig::new(config, &self.connector_config).await?.hiding_passwords(plugins);
         self.reporter.set_redactor(resolved.redactor.clone());
         let warnings = check(config, plugins, &resolved)?;
         if let Subject::Connector(name) = &self.reporter.subject {
@@ -112,10 +112,10 @@ impl Run {
         let mut order = self.control.order();
         loop {
             match (order, &self.reporter.subject) {
-                (Order::End(_), _) => return false,
-                (Order::Have(TargetState::Started), _) => return true,
-                (Order::Have(TargetState::Stopped), Subject::Connector(_)) => self.reporter.enter(RunState::Stopped),
-                (Order::Have(_), _) => self.reporter.enter(RunState::Paused),
+                (Command::End(_), _) => return false,
+                (Command::SetState(TargetState::Started), _) => return true,
+                (Command::SetState(TargetState::Stopped), Subject::Connector(_)) => self.reporter.enter(RunState::Stopped),
+                (Command::SetState(_), _) => self.reporter.enter(RunState::Paused),
             }
             order = self.control.other_than(order).await;
         }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use ottla_client::{Admin, ClientKind};
 use ottla_connect_api::internal::{Factory, Gauges};
 use ottla_connect_api::{ConnectError, ErrorKind, JsonMap, Properties, Result};
-use ottla_connect_core::config::{Clients, ConnectorConfig, Resolved, WorkerConfig, client_config};
-use ottla_connect_core::plugins::{Plugins, guarded};
+use ottla_connect_core::config::{Clients, ConnectorConfig, ResolvedConfig, WorkerConfig, client_config};
+use ottla_connect_core::plugins::{Plugins, catch_panic};
 use ottla_connect_core::storage::{StatusStore, failure};
 use ottla_connect_rest::bodies::TargetState;
 use ottla_resource_limits::{Job, Jobs};
@@ -20,13 +20,13 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-use super::control::{Control, Order};
+use super::control::{Control, Command};
 use super::counts::Counts;
 use super::ledger::TaskLedger;
 use super::offsets::{OffsetChanges, OffsetStore, modify_sink_offsets, sink_offsets};
 use super::reporter::{Reporter, Subject};
-use super::run::{Run, Shared, SourceGate};
-use super::seats::Seats;
+use super::run::{Run, WorkerShared, SourceGate};
+use super::slots::Slots;
 use super::source::transactional_id;
 use super::status::{RunState, StatusListener, TaskId};
 use super::supervisor::supervise;
@@ -34,26 +34,26 @@ use super::threads;
 use super::topics::connect_admin;
 
 /// A longer timeout would overflow a clock.
-const LONGEST_GRACE: Duration = Duration::from_secs(365 * 24 * 3600);
+const MAX_GRACE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// A connector or task on this worker. Dropping it aborts the job.
-struct Running {
-    orders: watch::Sender<Order>,
+struct RunningJob {
+    commands: watch::Sender<Command>,
     supervisor: JoinHandle<()>,
     reporter: Arc<Reporter>,
     ledger: Arc<TaskLedger>,
     job: Job,
 }
 
-impl Drop for Running {
+impl Drop for RunningJob {
     fn drop(&mut self) {
         self.supervisor.abort();
     }
 }
 
 pub struct Worker {
-    shared: Arc<Shared>,
-    running: Mutex<BTreeMap<Subject, Running>>,
+    shared: Arc<WorkerShared>,
+    running: Mutex<BTreeMap<Subject, RunningJob>>,
 }
 
 impl Worker {
@@ -71,8 +71,8 @@ impl Worker {
         }
         let offsets = OffsetStore::open(&config).await?;
         let jobs = Jobs::new(config.values().optional("state.dir").map(Path::new), config.identity());
-        let seats = Seats::new(&config, config.identity());
-        let shared = Arc::new(Shared { config, plugins, listener, statuses, offsets, seats, jobs });
+        let slots = Slots::new(&config, config.identity());
+        let shared = Arc::new(WorkerShared { config, plugins, listener, statuses, offsets, slots, jobs });
         Ok(Arc::new(Worker { shared, running: Mutex::default() }))
     }
 
@@ -126,7 +126,7 @@ impl Worker {
         gate: Option<Arc<dyn SourceGate>>,
     ) {
         self.running.lock().entry(subject.clone()).or_insert_with(|| {
-            let (shared, (orders, control)) = (self.shared.clone(), Control::new(target));
+            let (shared, (commands, control)) = (self.shared.clone(), Control::new(target));
             let reporter = Reporter::new(subject, shared.listener.clone(), shared.config.like_kafka());
             let job = shared.jobs.job(reporter.subject.connector(), &connector_config);
             let ledger = TaskLedger::new(reporter.clone(), (!shared.config.like_kafka()).then(|| shared.statuses.clone()));
@@ -140,20 +140,20 @@ impl Worker {
                 task_config,
                 gate,
             };
-            Running { orders, supervisor: threads::spawn(job.clone(), reporter.clone(), supervise(run)), reporter, ledger, job }
+            RunningJob { commands, supervisor: threads::spawn(job.clone(), reporter.clone(), supervise(run)), reporter, ledger, job }
         });
     }
 
     /// Clears the record that a connector has crashed this worker.
-    pub fn pardon(&self, connector: &str) {
-        self.shared.jobs.pardon(connector);
+    pub fn clear_crashes(&self, connector: &str) {
+        self.shared.jobs.clear_crashes(connector);
     }
 
     /// Applies to the given task, or to the connector itself if `task` is `None`.
     pub fn set_target_state(&self, connector: &str, task: Option<u32>, target: TargetState) {
         let subject = task.map_or_else(|| Subject::Connector(connector.to_owned()), |task| Subject::Task(TaskId::new(connector, task)));
         if let Some(running) = self.running.lock().get(&subject) {
-            running.orders.send_replace(Order::Have(target));
+            running.commands.send_replace(Command::SetState(target));
         }
     }
 
@@ -173,11 +173,11 @@ impl Worker {
     /// Stops all at once, and waits `task.shutdown.graceful.timeout.ms` at most. Each has reported
     /// `Unassigned` when this returns, and reports nothing afterwards.
     async fn stop_all(&self, subjects: Vec<Subject>) {
-        let grace = self.shared.config.values().millis("task.shutdown.graceful.timeout.ms").min(LONGEST_GRACE);
+        let grace = self.shared.config.values().millis("task.shutdown.graceful.timeout.ms").min(MAX_GRACE);
         let now = Instant::now();
-        let stopping: Vec<Running> = subjects.iter().filter_map(|subject| self.running.lock().remove(subject)).collect();
+        let stopping: Vec<RunningJob> = subjects.iter().filter_map(|subject| self.running.lock().remove(subject)).collect();
         for running in &stopping {
-            running.orders.send_replace(Order::End(now + grace / 2));
+            running.commands.send_replace(Command::End(now + grace / 2));
         }
         for mut running in stopping {
             if timeout_at(now + grace, &mut running.supervisor).await.is_err() {
@@ -192,7 +192,7 @@ impl Worker {
     }
 
     pub async fn resolve(&self, config: &Properties) -> Result<ConnectorConfig> {
-        let resolved = Resolved::new(&self.shared.config, config).await?.hiding_passwords(&self.shared.plugins).complete()?;
+        let resolved = ResolvedConfig::new(&self.shared.config, config).await?.hiding_passwords(&self.shared.plugins).complete()?;
         ConnectorConfig::new(&self.shared.config, &self.shared.plugins, &resolved).map_err(|error| resolved.redactor.redact_error(&error))
     }
 
@@ -222,7 +222,7 @@ impl Worker {
     /// and has fenced its zombies.
     pub async fn modify_offsets(&self, connector: &str, config: &Properties, changes: Option<OffsetChanges>) -> Result<String> {
         let (config, done) = (self.resolve(config).await?, if changes.is_some() { "altered" } else { "reset" });
-        let modified = guarded(self.modify(&config, &client_id(connector), changes)).await;
+        let modified = catch_panic(self.modify(&config, &client_id(connector), changes)).await;
         Ok(match modified.map_err(|error| config.redactor.redact_error(&error))? {
             true => format!("The offsets for this connector have been {done} successfully"),
             false => format!(

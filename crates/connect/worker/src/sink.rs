@@ -15,19 +15,19 @@ use futures_util::FutureExt;
 use ottla_client::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Origin, Result, SinkConnector, SinkOffsets, SinkRecord, TopicPartition};
 use ottla_connect_core::config::ConnectorConfig;
-use ottla_connect_core::plugins::guarded;
+use ottla_connect_core::plugins::catch_panic;
 use ottla_connect_rest::bodies::TargetState;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use tokio::time::Instant;
 
-use super::control::Order;
+use super::control::Command;
 use super::counts::Count;
 use super::dead_letters::DeadLetters;
-use super::errors::{Errors, StageError, Tries};
+use super::errors::{ErrorHandler, StageError, RetryState};
 use super::log_ends::LogEnds;
-use super::pace::Pace;
+use super::poll_limit::PollLimit;
 use super::resets::Policy;
-use super::run::{History, Run};
+use super::run::{RunHistory, Run};
 use super::sink_member::Member;
 use super::stages::Stages;
 use super::status::{RunState, TaskId};
@@ -37,7 +37,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const SHORTEST_POLL: Duration = Duration::from_millis(10);
 const RESET: &str = "auto.offset.reset";
 const TASK_PUT: &str = "TASK_PUT";
-const LEAVE_LIMIT: Duration = Duration::from_secs(1);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
     run: &Run,
@@ -45,7 +45,7 @@ pub(super) async fn run(
     config: &ConnectorConfig,
     connector: &dyn SinkConnector,
     own: &Config,
-    history: &mut History,
+    history: &mut RunHistory,
 ) -> Result<()> {
     let stages = Stages::new(config)?;
     let mut properties = config.clients().properties(ClientKind::Consumer, &run.client_id("consumer"))?;
@@ -70,17 +70,17 @@ pub(super) async fn run(
         run,
         consumer: &consumer,
         member,
-        pace: Pace::new(poll_interval),
+        pace: PollLimit::new(poll_interval),
         stages,
-        errors: Errors::new(&config.values, run.reporter.clone()),
+        errors: ErrorHandler::new(&config.values, run.reporter.clone()),
         class: config.plugin.class,
         first_records: None,
         is_stepping: false,
         proven_topics: BTreeSet::new(),
-        commit_tries: Tries::of_task(),
+        commit_tries: RetryState::of_task(),
         history,
     };
-    let result = match guarded(sink.work().map(Ok)).await.unwrap_or_else(Halt::Failed) {
+    let result = match catch_panic(sink.work().map(Ok)).await.unwrap_or_else(Halt::Failed) {
         Halt::Failed(error) => {
             sink.member.salvage(&consumer).await;
             Err(error)
@@ -95,7 +95,7 @@ pub(super) async fn run(
     sink.history.lacks_dead_letter = sink.member.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed);
     sink.member.task.stop().await;
     // Closing commits nothing, so its result can be ignored.
-    let _ = consumer.close(LEAVE_LIMIT).await;
+    let _ = consumer.close(LEAVE_TIMEOUT).await;
     result
 }
 
@@ -128,9 +128,9 @@ struct Sink<'a> {
     run: &'a Run,
     consumer: &'a Consumer,
     member: Member<'a>,
-    pace: Pace,
+    pace: PollLimit,
     stages: Stages,
-    errors: Errors,
+    errors: ErrorHandler,
     class: &'static str,
     /// When this run got its first records. Joining the group may take longer than a commit interval.
     first_records: Option<Instant>,
@@ -138,8 +138,8 @@ struct Sink<'a> {
     is_stepping: bool,
     /// The topics from which the task has accepted a value. Tracked only if it drops bad records.
     proven_topics: BTreeSet<String>,
-    commit_tries: Tries,
-    history: &'a mut History,
+    commit_tries: RetryState,
+    history: &'a mut RunHistory,
 }
 
 fn is_same_partition(one: &ConsumerRecord, other: &ConsumerRecord) -> bool {
@@ -161,12 +161,12 @@ impl Sink<'_> {
             self.is_stepping = is_careful && self.history.lacks_dead_letter;
             let until_commit = if is_careful { Duration::ZERO } else { interval.saturating_sub(last_commit.elapsed()) };
             let step = match self.run.control.order() {
-                Order::End(_) => {
+                Command::End(_) => {
                     // An unread transaction marker would look like data loss once deleted.
                     self.member.catch_up(self.consumer);
                     return Halt::Ending;
                 }
-                order @ Order::Have(TargetState::Started) => self.turn(order, until_commit, &mut last_commit).await,
+                order @ Command::SetState(TargetState::Started) => self.iteration(order, until_commit, &mut last_commit).await,
                 order => self.pause(order).await,
             };
             match step {
@@ -176,14 +176,14 @@ impl Sink<'_> {
         }
     }
 
-    async fn turn(&mut self, order: Order, until_commit: Duration, last_commit: &mut Instant) -> Result<(), Halt> {
+    async fn iteration(&mut self, order: Command, until_commit: Duration, last_commit: &mut Instant) -> Result<(), Halt> {
         self.run.reporter.enter(RunState::Running);
-        self.member.reset_strays(self.consumer).await;
+        self.member.reset_out_of_range(self.consumer).await;
         let began = Instant::now();
         let limit = if self.member.has_uncommitted() && !until_commit.is_zero() { until_commit } else { IDLE_INTERVAL };
         let mut raw = self.member.poll(self.consumer, limit.clamp(SHORTEST_POLL, IDLE_INTERVAL), order).await?;
         self.member.taken.clear();
-        self.note_beginnings(&raw).await?;
+        self.record_start_offsets(&raw).await?;
         if raw.len() > self.pace.max_records {
             self.rewind(&raw.split_off(self.pace.max_records))?;
         }
@@ -202,8 +202,8 @@ impl Sink<'_> {
         Ok(())
     }
 
-    async fn pause(&mut self, order: Order) -> Result<(), Halt> {
-        self.note_beginnings(&[]).await?;
+    async fn pause(&mut self, order: Command) -> Result<(), Halt> {
+        self.record_start_offsets(&[]).await?;
         self.member.catch_up(self.consumer);
         self.commit().await?;
         self.run.reporter.enter(RunState::Paused);
@@ -213,7 +213,7 @@ impl Sink<'_> {
     async fn commit(&mut self) -> Result<(), Halt> {
         let has_work = self.member.has_uncommitted();
         match self.member.commit(self.consumer).await {
-            Ok(()) if has_work => self.commit_tries = Tries::of_task(),
+            Ok(()) if has_work => self.commit_tries = RetryState::of_task(),
             Ok(()) => {}
             Err(error) => {
                 let delay = self.errors.pause(&mut self.commit_tries, error)?;
@@ -223,7 +223,7 @@ impl Sink<'_> {
         Ok(())
     }
 
-    async fn wait_to_retry(&mut self, tries: &mut Tries, error: ConnectError) -> Result<(), Halt> {
+    async fn wait_to_retry(&mut self, tries: &mut RetryState, error: ConnectError) -> Result<(), Halt> {
         let delay = self.errors.pause(tries, error)?;
         self.wait(delay).await
     }
@@ -234,10 +234,10 @@ impl Sink<'_> {
         loop {
             let order = self.run.control.order();
             match order {
-                Order::End(_) => return Err(Halt::Ending),
-                Order::Have(TargetState::Paused | TargetState::Stopped) => return Err(Halt::Interrupted),
-                Order::Have(TargetState::Started) if began.elapsed() >= delay => break,
-                Order::Have(TargetState::Started) => {}
+                Command::End(_) => return Err(Halt::Ending),
+                Command::SetState(TargetState::Paused | TargetState::Stopped) => return Err(Halt::Interrupted),
+                Command::SetState(TargetState::Started) if began.elapsed() >= delay => break,
+                Command::SetState(TargetState::Started) => {}
             }
             self.member.hold(self.consumer, delay.saturating_sub(began.elapsed()).min(IDLE_INTERVAL), order).await?;
         }
@@ -260,7 +260,7 @@ impl Sink<'_> {
 
     async fn write(&mut self, batch: &mut Batch) -> Result<(), Halt> {
         if batch.raw.is_empty() {
-            let mut tries = Tries::of_task();
+            let mut tries = RetryState::of_task();
             while let Err(error) = self.member.put(self.consumer, &[]).await {
                 self.wait_to_retry(&mut tries, error).await?;
             }
@@ -272,18 +272,18 @@ impl Sink<'_> {
         for records in batch.raw.chunk_by(is_same_partition) {
             self.member.confirmed.entry(partition_of(&records[0])).or_insert(records[0].offset);
         }
-        let (mut records, mut places) = (Vec::with_capacity(batch.raw.len()), Vec::with_capacity(batch.raw.len()));
+        let (mut records, mut indexes) = (Vec::with_capacity(batch.raw.len()), Vec::with_capacity(batch.raw.len()));
         let (mut partition, mut end) = (Arc::new(partition_of(&batch.raw[0])), batch.raw.len());
         'records: for (place, raw) in batch.raw.iter().enumerate() {
             if partition.partition != raw.partition || *partition.topic != *raw.topic {
                 partition = Arc::new(partition_of(raw));
             }
-            let mut tries = Tries::default();
+            let mut tries = RetryState::default();
             loop {
                 match self.stages.decode(raw, &partition).await {
                     Ok(Some(record)) => {
                         records.push(record);
-                        places.push(place);
+                        indexes.push(place);
                     }
                     Ok(None) => {}
                     Err(failure) if failure.error.kind() == ErrorKind::Data => {
@@ -305,14 +305,14 @@ impl Sink<'_> {
             }
         }
         self.stages.take_warnings().for_each(|warning| self.run.reporter.warn(&warning));
-        self.put(batch, &records, &places).await?;
+        self.put(batch, &records, &indexes).await?;
         self.advance(batch, end).await
     }
 
     /// Notes where the task begins to read. With `auto.offset.reset=latest` it commits that at
     /// once, because the next task would skip all records of a partition that has no offset.
-    async fn note_beginnings(&mut self, raw: &[ConsumerRecord]) -> Result<()> {
-        let beginnings = self.member.find_beginnings(self.consumer, raw)?;
+    async fn record_start_offsets(&mut self, raw: &[ConsumerRecord]) -> Result<()> {
+        let beginnings = self.member.find_start_offsets(self.consumer, raw)?;
         if self.member.resets.policy != Policy::Earliest {
             self.member.store(self.consumer, &beginnings).await?;
         }
@@ -321,23 +321,23 @@ impl Sink<'_> {
     }
 
     /// Puts records in order. A rejected range is bisected to find the bad record.
-    async fn put(&mut self, batch: &mut Batch, records: &[SinkRecord], places: &[usize]) -> Result<(), Halt> {
+    async fn put(&mut self, batch: &mut Batch, records: &[SinkRecord], indexes: &[usize]) -> Result<(), Halt> {
         let mut ranges = self.first_ranges(records);
-        let mut tries = Tries::of_task();
+        let mut tries = RetryState::of_task();
         while let Some(range) = ranges.pop() {
             if self.is_stepping {
-                self.advance(batch, places[range.start]).await?;
+                self.advance(batch, indexes[range.start]).await?;
             }
             let bad = |error| StageError { stage: TASK_PUT, class: self.class, error };
             match self.member.put(self.consumer, &records[range.clone()]).await {
                 Ok(rejections) => {
                     for rejection in rejections {
-                        let place = places[range.clone()].get(rejection.index);
+                        let place = indexes[range.clone()].get(rejection.index);
                         let place = place.ok_or_else(|| ConnectError::failed("the task has rejected a record that it did not get"))?;
                         batch.bad.insert(*place, bad(rejection.error));
                     }
                 }
-                Err(error) if error.kind() == ErrorKind::Data && range.len() == 1 => _ = batch.bad.insert(places[range.start], bad(error)),
+                Err(error) if error.kind() == ErrorKind::Data && range.len() == 1 => _ = batch.bad.insert(indexes[range.start], bad(error)),
                 Err(error) if error.kind() == ErrorKind::Data => {
                     let middle = range.start + range.len() / 2;
                     ranges.extend([middle..range.end, range.start..middle]);
@@ -349,9 +349,9 @@ impl Sink<'_> {
                     continue;
                 }
             }
-            tries = Tries::of_task();
-            self.note_taken(batch, &records[range.clone()], &places[range.clone()]);
-            self.advance(batch, places[range.end - 1] + 1).await?;
+            tries = RetryState::of_task();
+            self.record_accepted(batch, &records[range.clone()], &indexes[range.clone()]);
+            self.advance(batch, indexes[range.end - 1] + 1).await?;
         }
         Ok(())
     }
@@ -363,11 +363,11 @@ impl Sink<'_> {
 
     /// An accepted record proves that the config suits its topic. A tombstone does not, because a
     /// sink ignores it or deletes by key, whatever the values look like.
-    fn note_taken(&mut self, batch: &Batch, records: &[SinkRecord], places: &[usize]) {
+    fn record_accepted(&mut self, batch: &Batch, records: &[SinkRecord], indexes: &[usize]) {
         if !self.drops_records() {
             return;
         }
-        for (record, place) in records.iter().zip(places) {
+        for (record, place) in records.iter().zip(indexes) {
             let topic = &*batch.raw[*place].topic;
             if record.record.value.value.is_null() || batch.bad.contains_key(place) {
                 continue;
@@ -417,9 +417,9 @@ impl Sink<'_> {
         refusal.map_or(Ok(()), |error| Err(Halt::BadRecord(error)))
     }
 
-    fn cure_for_skipped(&self) -> String {
+    fn skipped_advice(&self) -> String {
         match self.member.dead_letters {
-            Some(_) => format!("ottla connect dead-letters {} has the causes", inert::shell_word(self.run.reporter.subject.connector())),
+            Some(_) => format!("ottla connect dead-letters {} has the causes", escape::shell_word(self.run.reporter.subject.connector())),
             None => "the worker's log has the cause; errors.deadletterqueue.topic.name keeps such records".to_owned(),
         }
     }
@@ -450,7 +450,7 @@ impl Sink<'_> {
         };
         let refusal = self.errors.reject(&format!("the record at offset {offset} of {topic}-{partition}"), &details, failure).err();
         if refusal.is_none() {
-            self.run.ledger.record_skipped(topic, self.cure_for_skipped(), Some(&origin));
+            self.run.ledger.record_skipped(topic, self.skipped_advice(), Some(&origin));
         } else if is_new {
             self.history.bad_records.push(origin);
         }

@@ -17,13 +17,13 @@ use futures_util::FutureExt;
 use ottla_client::consumer::{OffsetAndMetadata, RebalanceHook};
 use ottla_client::{Consumer, ConsumerError, ConsumerRecord, ErrorCode};
 use ottla_connect_api::{ConnectError, ErrorKind, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
-use ottla_connect_core::plugins::guarded;
+use ottla_connect_core::plugins::catch_panic;
 use tokio::time::{Instant, timeout};
 
-use super::control::Order;
+use super::control::Command;
 use super::dead_letters::DeadLetters;
-use super::progress::Extent;
-use super::resets::{Policy, Resets};
+use super::progress::LagOffsets;
+use super::resets::{Policy, OffsetResets};
 use super::run::Run;
 
 const PAUSE_IGNORED: &str = "a paused consumer has returned records";
@@ -49,16 +49,16 @@ pub(super) struct Member<'a> {
     /// Whether another consumer has taken this one's `group.instance.id`.
     pub(super) is_fenced: bool,
     /// Whether the task is healthy enough for `pre_commit` to be called.
-    is_sound: bool,
-    pub(super) resets: Resets,
+    is_healthy: bool,
+    pub(super) resets: OffsetResets,
     is_holding: bool,
     /// Whether a poll is inside a call of the task, where it must not be dropped.
     is_in_task: Arc<AtomicBool>,
-    presence: Presence,
+    keep_alive: KeepAlive,
 }
 
 /// Keeps the consumer in its group while the task works on the records of one poll.
-struct Presence {
+struct KeepAlive {
     /// The consumer's `max.poll.interval.ms`.
     interval: Duration,
     /// The time of the task's last poll. `shown` also counts keep-alive polls.
@@ -68,18 +68,18 @@ struct Presence {
     error: Option<PollError>,
 }
 
-impl Presence {
+impl KeepAlive {
     fn period(&self) -> Duration {
         (self.interval / 4).max(SHORTEST_PERIOD)
     }
 
     /// Polls if that is due, but takes no record and leaves any rebalance to the task's next poll.
-    fn show(&mut self, consumer: &Consumer, resets: &mut Resets, run: &Run) {
+    fn show(&mut self, consumer: &Consumer, resets: &mut OffsetResets, run: &Run) {
         if self.shown.elapsed() < self.period() || self.error.is_some() {
             return;
         }
         pause(consumer, &consumer.assignment());
-        self.error = match consumer.poll_with_hook(Duration::ZERO, &mut Later).now_or_never() {
+        self.error = match consumer.poll_with_hook(Duration::ZERO, &mut DeferRebalance).now_or_never() {
             Some(Ok(records)) if !records.is_empty() => Some(PollError::Task(ConnectError::failed(PAUSE_IGNORED))),
             Some(Err(error)) => resets.absorb(consumer, error).err().map(PollError::Consumer),
             Some(Ok(_)) | None => None,
@@ -96,9 +96,9 @@ impl Presence {
 }
 
 /// A rebalance listener that never completes, which defers the event to the next poll.
-struct Later;
+struct DeferRebalance;
 
-impl RebalanceHook for Later {
+impl RebalanceHook for DeferRebalance {
     type Error = ConsumerError;
 
     async fn on_partitions_revoked(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
@@ -134,7 +134,7 @@ impl<'a> Member<'a> {
         policy: Policy,
     ) -> Member<'a> {
         let (current, confirmed, committed, beginnings, unplaced, ceilings, taken, is_in_task) = Default::default();
-        let presence = Presence { interval, polled: Instant::now(), shown: Instant::now(), error: None };
+        let keep_alive = KeepAlive { interval, polled: Instant::now(), shown: Instant::now(), error: None };
         Member {
             run,
             task,
@@ -147,36 +147,36 @@ impl<'a> Member<'a> {
             ceilings,
             taken,
             is_fenced: false,
-            is_sound: true,
-            resets: Resets::new(policy),
+            is_healthy: true,
+            resets: OffsetResets::new(policy),
             is_holding: false,
             is_in_task,
-            presence,
+            keep_alive,
         }
     }
 
     /// Lets the task put records, and stays in the group meanwhile.
     pub(super) async fn put(&mut self, consumer: &Consumer, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         // Remains false if the task panics.
-        self.is_sound = false;
+        self.is_healthy = false;
         let result = {
             let mut put = self.task.put(records);
             loop {
-                self.presence.show(consumer, &mut self.resets, self.run);
-                if let Ok(result) = timeout(self.presence.period(), &mut put).await {
+                self.keep_alive.show(consumer, &mut self.resets, self.run);
+                if let Ok(result) = timeout(self.keep_alive.period(), &mut put).await {
                     break result;
                 }
             }
         };
         let has_failed = result.as_ref().is_err_and(|error| !matches!(error.kind(), ErrorKind::Data | ErrorKind::Retriable));
-        self.is_sound = !has_failed || self.task.keeps_earlier_puts();
+        self.is_healthy = !has_failed || self.task.keeps_earlier_puts();
         result
     }
 
     /// Returns the next records, or none after `limit` or when the command changes.
-    pub(super) async fn poll(&mut self, consumer: &Consumer, limit: Duration, order: Order) -> Result<Vec<ConsumerRecord>> {
+    pub(super) async fn poll(&mut self, consumer: &Consumer, limit: Duration, order: Command) -> Result<Vec<ConsumerRecord>> {
         let (run, is_in_task) = (self.run, self.is_in_task.clone());
-        let result = if let Some(error) = self.presence.error.take() {
+        let result = if let Some(error) = self.keep_alive.error.take() {
             Err(error)
         } else {
             let mut poll = std::pin::pin!(consumer.poll_with_hook(limit, self));
@@ -186,7 +186,7 @@ impl<'a> Member<'a> {
                 _ = run.control.other_than(order) => if is_in_task.load(Ordering::Relaxed) { poll.await } else { Ok(Vec::new()) },
             }
         };
-        (self.presence.polled, self.presence.shown) = (Instant::now(), Instant::now());
+        (self.keep_alive.polled, self.keep_alive.shown) = (Instant::now(), Instant::now());
         match result {
             Ok(records) => Ok(records),
             Err(PollError::Task(error)) => Err(error),
@@ -200,7 +200,7 @@ impl<'a> Member<'a> {
 
     /// Resets out-of-range positions. The next commit stores them, so the next task does not report
     /// the same loss. All polled records must have been handled.
-    pub(super) async fn reset_strays(&mut self, consumer: &Consumer) {
+    pub(super) async fn reset_out_of_range(&mut self, consumer: &Consumer) {
         for (partition, next) in self.resets.apply(consumer, self.run).await {
             self.confirmed.entry(partition.clone()).or_insert(next);
             self.current.insert(partition, next);
@@ -208,7 +208,7 @@ impl<'a> Member<'a> {
     }
 
     /// Stays in the group without consuming, for `limit` or until the command changes.
-    pub(super) async fn hold(&mut self, consumer: &Consumer, limit: Duration, order: Order) -> Result<()> {
+    pub(super) async fn hold(&mut self, consumer: &Consumer, limit: Duration, order: Command) -> Result<()> {
         self.is_holding = true;
         pause(consumer, &consumer.assignment());
         let records = self.poll(consumer, limit, order).await?;
@@ -219,7 +219,7 @@ impl<'a> Member<'a> {
 
     /// Returns for how long the task could not have taken part in a rebalance.
     pub(super) fn since_poll(&self) -> Duration {
-        self.presence.polled.elapsed()
+        self.keep_alive.polled.elapsed()
     }
 
     pub(super) fn has_uncommitted(&self) -> bool {
@@ -227,7 +227,7 @@ impl<'a> Member<'a> {
     }
 
     /// Returns the known start offsets of new partitions. `raw` is the last poll's result.
-    pub(super) fn find_beginnings(&mut self, consumer: &Consumer, raw: &[ConsumerRecord]) -> Result<SinkOffsets> {
+    pub(super) fn find_start_offsets(&mut self, consumer: &Consumer, raw: &[ConsumerRecord]) -> Result<SinkOffsets> {
         let mut found = SinkOffsets::new();
         for partition in std::mem::take(&mut self.unplaced) {
             let beginning = match raw.iter().find(|record| record.partition == partition.partition && *record.topic == *partition.topic) {
@@ -270,12 +270,12 @@ impl<'a> Member<'a> {
         if !is_awaited && !self.has_uncommitted() {
             return Ok(());
         }
-        self.is_sound = false;
+        self.is_healthy = false;
         let mut offsets = match self.task.pre_commit(self.current.clone()).await {
             Err(error) if error.kind() == ErrorKind::Retriable => return self.start_over(consumer).await.and(Err(error)),
             result => result?,
         };
-        self.is_sound = true;
+        self.is_healthy = true;
         if let Some(dead_letters) = &mut self.dead_letters {
             dead_letters.confirm().await?;
         }
@@ -367,10 +367,10 @@ impl<'a> Member<'a> {
 
     /// Commits what a task put before failing, if it and its dead letters can confirm that.
     pub(super) async fn salvage(&mut self, consumer: &Consumer) {
-        if !self.is_sound || self.is_fenced || self.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed) {
+        if !self.is_healthy || self.is_fenced || self.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed) {
             return;
         }
-        if let Err(error) = guarded(self.commit(consumer)).await {
+        if let Err(error) = catch_panic(self.commit(consumer)).await {
             self.run.reporter.warn(&format!("cannot commit what it has written before its failure: {error}"));
         }
     }
@@ -392,10 +392,10 @@ impl<'a> Member<'a> {
         }
         self.taken.extend_from_slice(partitions);
         if !partitions.is_empty() {
-            self.is_sound = false;
+            self.is_healthy = false;
             self.task.close(partitions).await?;
         }
-        self.is_sound = true;
+        self.is_healthy = true;
         Ok(())
     }
 }
@@ -436,7 +436,7 @@ impl RebalanceHook for Member<'_> {
 
     async fn on_partitions_assigned(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
         self.unplaced.extend(partitions.iter().cloned());
-        self.run.reporter.counts.progress.lock().partitions.extend(partitions.iter().map(|it| (it.clone(), Extent::default())));
+        self.run.reporter.counts.progress.lock().partitions.extend(partitions.iter().map(|it| (it.clone(), LagOffsets::default())));
         if self.is_holding {
             pause(consumer, partitions);
         }

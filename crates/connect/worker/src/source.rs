@@ -10,29 +10,29 @@ use ottla_client::{ErrorCode, Producer};
 use ottla_connect_api::internal::is_envelope;
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Offsets, Record, Result, SourceBatch, SourceConnector, SourceTask, Value};
 use ottla_connect_core::config::{ConnectorConfig, WorkerConfig};
-use ottla_connect_core::plugins::guarded;
+use ottla_connect_core::plugins::catch_panic;
 use ottla_connect_core::storage::keyed;
 use ottla_connect_rest::bodies::TargetState;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::aborts;
-use super::beginnings::Beginnings;
-use super::control::Order;
+use super::initial_offsets::InitialOffsets;
+use super::control::Command;
 use super::counts::Count;
-use super::errors::Tries;
-use super::in_flight::{Acknowledged, InFlight, Outcome, Runs};
+use super::errors::RetryState;
+use super::in_flight::{AckedBatch, InFlight, Outcome, OffsetRuns};
 use super::offsets::ConnectorOffsets;
-use super::refusals::Refusals;
+use super::rejections::RejectionHandler;
 use super::restarts::Restarts;
-use super::run::{History, Run};
+use super::run::{RunHistory, Run};
 use super::source_writer::{Writer, in_transaction};
 use super::status::{RunState, TaskId};
 
 /// The minimum interval between empty polls, for a task whose `poll` does not wait.
 const SHORTEST_IDLE: Duration = Duration::from_millis(5);
 /// The retry backoff for storing a task's initial offsets.
-const BEGINNING_PAUSE: Duration = Duration::from_secs(1);
-const ABORT_LIMIT: Duration = Duration::from_secs(1);
+const INITIAL_STORE_BACKOFF: Duration = Duration::from_secs(1);
+const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A transaction ends early after this many records, to bound the task's memory.
 const MAX_TRANSACTION_RECORDS: usize = 500_000;
 
@@ -53,8 +53,8 @@ struct Transaction {
     records: usize,
     /// Whether the connector has requested a commit, and has sent no record since.
     is_complete: bool,
-    written: Vec<Runs>,
-    /// As [`History::suspect_topics`].
+    written: Vec<OffsetRuns>,
+    /// As [`RunHistory::suspect_topics`].
     suspect_topics: Vec<String>,
 }
 
@@ -64,7 +64,7 @@ pub(super) async fn run(
     config: &ConnectorConfig,
     connector: &dyn SourceConnector,
     own: &Config,
-    history: &mut History,
+    history: &mut RunHistory,
 ) -> Result<()> {
     let exactly_once = config.worker.exactly_once();
     let start = async {
@@ -72,7 +72,7 @@ pub(super) async fn run(
         let mut store = run.shared.offsets.of(config, &run.client_id("offsets")).await?;
         if exactly_once {
             take_over(run, &writer.producer, history).await?;
-            aborts::check_rights(&writer.producer, &history.suspect_topics).await?;
+            aborts::check_permissions(&writer.producer, &history.suspect_topics).await?;
         }
         // Only now is the previous task's last transaction committed or aborted.
         let offsets = store.read().await?;
@@ -97,7 +97,7 @@ pub(super) async fn run(
         writer,
         store,
         in_flight: InFlight::default(),
-        refusals: Refusals::new(run, Restarts::of(&config.worker, config.values.originals())),
+        refusals: RejectionHandler::new(run, Restarts::of(&config.worker, config.values.originals())),
         unstored: Offsets::default(),
         is_covered: true,
         transaction: exactly_once.then(|| Transaction {
@@ -111,7 +111,7 @@ pub(super) async fn run(
         interval,
         last_commit: Instant::now(),
     };
-    let result = guarded(source.work()).await;
+    let result = catch_panic(source.work()).await;
     if result.is_err() {
         history.repeats_records = !source.salvage().await;
         history.is_finished = !history.repeats_records && source.task.is_finished();
@@ -120,12 +120,12 @@ pub(super) async fn run(
     run.reporter.counts.progress.end_run();
     source.task.stop().await;
     // This aborts an open transaction, so that readers need not wait for its timeout.
-    source.writer.producer.close(ABORT_LIMIT).await;
+    source.writer.producer.close(ABORT_TIMEOUT).await;
     result
 }
 
 /// Fences all earlier tasks, and makes sure that no later one has started.
-async fn take_over(run: &Run, producer: &Producer, history: &mut History) -> Result<()> {
+async fn take_over(run: &Run, producer: &Producer, history: &mut RunHistory) -> Result<()> {
     let Some(gate) = &run.gate else { return Err(ConnectError::failed("an exactly-once task was started without its fencing checks")) };
     let has_failed = history.has_failed;
     let mut judge = |result: Result<()>| result.inspect_err(|error| history.is_zombie = error.kind() == ErrorKind::Config);
@@ -152,7 +152,7 @@ struct Source<'a> {
     writer: Writer<'a>,
     store: ConnectorOffsets<'a>,
     in_flight: InFlight,
-    refusals: Refusals<'a>,
+    refusals: RejectionHandler<'a>,
     /// The offsets of acknowledged batches, or of those in the open transaction.
     unstored: Offsets,
     /// Whether the offsets cover the last record sent.
@@ -164,32 +164,32 @@ struct Source<'a> {
 
 impl Source<'_> {
     async fn work(&mut self) -> Result<()> {
-        let (run, mut tries) = (self.run, Tries::of_task());
-        let (mut beginnings, mut must_store) = (Beginnings::new(), false);
+        let (run, mut tries) = (self.run, RetryState::of_task());
+        let (mut beginnings, mut must_store) = (InitialOffsets::new(), false);
         loop {
             let order = run.control.order();
             match order {
-                Order::End(_) => return self.settle().await,
+                Command::End(_) => return self.settle().await,
                 // A transaction must not stay open while paused, so the task first completes it.
-                Order::Have(TargetState::Paused | TargetState::Stopped) if self.may_commit() => {
+                Command::SetState(TargetState::Paused | TargetState::Stopped) if self.may_commit() => {
                     self.settle().await?;
                     run.rest().await;
                     continue;
                 }
-                Order::Have(_) => run.reporter.enter(RunState::Running),
+                Command::SetState(_) => run.reporter.enter(RunState::Running),
             }
             if must_store {
                 self.settle().await?;
                 must_store = !self.unstored.is_empty() && self.may_commit();
                 if must_store {
-                    let _ = timeout(BEGINNING_PAUSE, run.control.other_than(order)).await;
+                    let _ = timeout(INITIAL_STORE_BACKOFF, run.control.other_than(order)).await;
                 }
                 continue;
             }
             let began = Instant::now();
             match self.task.poll().await {
                 Ok(batch) => {
-                    (tries, must_store) = (Tries::of_task(), beginnings.has_new(&batch));
+                    (tries, must_store) = (RetryState::of_task(), beginnings.has_new(&batch));
                     if batch.records.is_empty() && batch.offsets.is_empty() && began.elapsed() < SHORTEST_IDLE {
                         sleep(SHORTEST_IDLE).await;
                     }
@@ -256,10 +256,10 @@ impl Source<'_> {
 
     /// Handles acknowledged batches. Waits while `must_wait` holds, until the shutdown deadline.
     async fn collect(&mut self, must_wait: fn(&InFlight) -> bool) -> Result<()> {
-        let patience = self.writer.patience;
+        let stall_timeout = self.writer.stall_timeout;
         loop {
             let next = match must_wait(&self.in_flight) {
-                true => self.run.control.unless_overdue(timeout(patience, self.in_flight.next())).await,
+                true => self.run.control.unless_overdue(timeout(stall_timeout, self.in_flight.next())).await,
                 false => self.in_flight.next().now_or_never().map(Ok),
             };
             let acknowledged = match next {
@@ -270,7 +270,7 @@ impl Source<'_> {
                 }
                 Some(Ok(None)) | None => {
                     // A low-volume source never blocks on acks, so check for delays here.
-                    if self.in_flight.is_late(patience) {
+                    if self.in_flight.is_late(stall_timeout) {
                         self.warn_of_delay();
                     }
                     return Ok(());
@@ -287,25 +287,25 @@ impl Source<'_> {
     fn warn_of_delay(&self) {
         self.run.reporter.warn(&format!(
             "the brokers have not acknowledged a record within {} ms; check that its topic exists and is available",
-            self.writer.patience.as_millis()
+            self.writer.stall_timeout.as_millis()
         ));
     }
 
-    fn count_written(&self, batch: &Acknowledged) {
+    fn count_written(&self, batch: &AckedBatch) {
         let (written, counts) = (&batch.outcome.written, &self.run.reporter.counts);
         let arrived = written.iter().flatten().count();
         counts.add(Count::Written, arrived);
         counts.progress.acknowledged(written.len(), batch.record_ms.filter(|_| arrived > 0));
     }
 
-    async fn accept(&mut self, batch: Acknowledged) -> Result<()> {
+    async fn accept(&mut self, batch: AckedBatch) -> Result<()> {
         self.count_written(&batch);
         let written = batch.outcome.written;
         self.refusals.release(&batch.offsets);
         self.unstored.extend(batch.offsets);
         match &mut self.transaction {
             _ if written.is_empty() => {}
-            Some(transaction) => transaction.written.push(Runs::new(&written)),
+            Some(transaction) => transaction.written.push(OffsetRuns::new(&written)),
             None => self.task.written(&written).await?,
         }
         Ok(())
@@ -313,18 +313,18 @@ impl Source<'_> {
 
     /// Handles a batch with rejected records. If the task fails or has to end meanwhile, all later
     /// batches are dropped, because their offsets lie after the missing records.
-    async fn recover(&mut self, mut first: Acknowledged) -> Result<()> {
+    async fn recover(&mut self, mut first: AckedBatch) -> Result<()> {
         if self.transaction.is_some() {
             self.is_covered = false;
-            return self.find_refusal(vec![first.outcome]).await.map_or(Ok(()), Err);
+            return self.find_rejection(vec![first.outcome]).await.map_or(Ok(()), Err);
         }
         let (mut later, was_covered) = (std::mem::take(&mut self.in_flight), std::mem::replace(&mut self.is_covered, false));
-        self.writer.sort_out(&mut first.outcome)?;
+        self.writer.retain_retriable(&mut first.outcome)?;
         let mut batches = vec![first];
         if !batches[0].outcome.refusals.is_empty() {
             while !later.is_empty() {
                 let Some(mut next) = self.run.control.unless_overdue(later.next()).await.flatten() else { return Ok(()) };
-                self.writer.sort_out(&mut next.outcome)?;
+                self.writer.retain_retriable(&mut next.outcome)?;
                 batches.push(next);
             }
             if !self.refusals.hold_back(&mut *self.task, &mut batches) {
@@ -344,7 +344,7 @@ impl Source<'_> {
     }
 
     /// Finds the rejection that aborted a transaction, in these batches or a later one.
-    async fn find_refusal(&mut self, mut outcomes: Vec<Outcome>) -> Option<ConnectError> {
+    async fn find_rejection(&mut self, mut outcomes: Vec<Outcome>) -> Option<ConnectError> {
         let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
         let later = async {
             while let Some(batch) = self.in_flight.next().await {
@@ -386,7 +386,7 @@ impl Source<'_> {
         self.last_commit = Instant::now();
         self.run.ledger.settle().await;
         if let Err(error) = self.commit_transaction().await {
-            return Err(self.find_refusal(Vec::new()).await.unwrap_or(error));
+            return Err(self.find_rejection(Vec::new()).await.unwrap_or(error));
         }
         self.collect(|in_flight| !in_flight.is_empty()).await?;
         for runs in self.transaction.as_mut().map(|transaction| std::mem::take(&mut transaction.written)).unwrap_or_default() {
@@ -473,7 +473,7 @@ impl Source<'_> {
     async fn drain(&mut self) -> bool {
         let mut waiting = Vec::new();
         while let Some(mut batch) = self.in_flight.next().await {
-            let is_tolerated = self.writer.sort_out(&mut batch.outcome).is_ok();
+            let is_tolerated = self.writer.retain_retriable(&mut batch.outcome).is_ok();
             // Only records rejected for sharing a batch with a bad one would succeed on retry.
             if !is_tolerated || batch.outcome.refusals.iter().any(|refusal| !refusal.error.is(ErrorCode::InvalidRecord)) {
                 return false;

@@ -12,29 +12,29 @@ use ottla_connect_core::config::ConnectorConfig;
 use ottla_connect_core::storage::failure;
 use ottla_wire::common::topic_name;
 
-use super::errors::{Errors, StageError, Tries};
-use super::in_flight::{Outcome, Refusal, Sent};
+use super::errors::{ErrorHandler, StageError, RetryState};
+use super::in_flight::{Outcome, RejectedRecord, SentBatch};
 use super::restarts::Restarts;
 use super::run::Run;
 use super::stages::{Encoded, Stages};
 use super::topics::NewTopics;
 
 const PRODUCER: &str = "org.apache.kafka.clients.producer.KafkaProducer";
-const LEAST_PATIENCE: Duration = Duration::from_secs(1);
+const MIN_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Writer<'a> {
     run: &'a Run,
     pub(super) producer: Producer,
-    pub(super) errors: Errors,
+    pub(super) errors: ErrorHandler,
     /// How long the brokers may take to acknowledge before the status shows a warning.
-    pub(super) patience: Duration,
+    pub(super) stall_timeout: Duration,
     stages: Stages,
     new_topics: Option<NewTopics>,
     client: ClientConfig,
     max_request_size: usize,
     is_transactional: bool,
     /// Whether rejected records are retried instead of failing the task.
-    keeps_refused: bool,
+    retries_rejected: bool,
     /// The last topic whose name was found valid.
     valid_topic: Option<Arc<str>>,
 }
@@ -51,14 +51,14 @@ impl<'a> Writer<'a> {
         Ok(Writer {
             run,
             producer: Producer::connect(&client).await.map_err(|error| failure("cannot connect to the brokers", &error))?,
-            errors: Errors::new(&config.values, run.reporter.clone()),
-            patience: client.millis("request.timeout.ms").max(LEAST_PATIENCE),
+            errors: ErrorHandler::new(&config.values, run.reporter.clone()),
+            stall_timeout: client.millis("request.timeout.ms").max(MIN_STALL_TIMEOUT),
             stages,
             new_topics: NewTopics::open(run, config).await?,
             max_request_size: client.size("max.request.size"),
             client,
             is_transactional,
-            keeps_refused: Restarts::of(&config.worker, config.values.originals()).is_enabled,
+            retries_rejected: Restarts::of(&config.worker, config.values.originals()).is_enabled,
             valid_topic: None,
         })
     }
@@ -82,7 +82,7 @@ impl<'a> Writer<'a> {
         let end = LazyLock::new(|| offsets.iter().next().map(|(_, offset)| serde_json::Value::Object(offset.clone()).to_string()));
         for record in records {
             let record = if is_transformed { self.transform(record).await? } else { Some(record) };
-            let (mut encoded, mut tries) = (None, Tries::default());
+            let (mut encoded, mut tries) = (None, RetryState::default());
             while let Some(record) = &record {
                 match self.stages.encode(record).await.and_then(|encoded| self.check(encoded)) {
                     Ok(checked) => encoded = Some(checked),
@@ -103,7 +103,7 @@ impl<'a> Writer<'a> {
     }
 
     async fn transform(&mut self, mut record: Record) -> Result<Option<Record>> {
-        let mut tries = Tries::default();
+        let mut tries = RetryState::default();
         loop {
             let (topic, copy) = (record.topic.clone(), self.errors.needs_record().then(|| record.clone()));
             let failure = match self.stages.transform(record, None) {
@@ -141,7 +141,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Backs off and returns true to retry, or returns false if the record is skipped.
-    async fn recover(&mut self, tries: &mut Tries, topic: &str, record: Option<&Record>, failure: StageError) -> Result<bool> {
+    async fn recover(&mut self, tries: &mut RetryState, topic: &str, record: Option<&Record>, failure: StageError) -> Result<bool> {
         if failure.error.kind() != ErrorKind::Data {
             tokio::time::sleep(self.errors.pause(tries, failure.error)?).await;
             return Ok(true);
@@ -179,7 +179,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Sends records. A failed send stops the rest of its topic, or of the whole transaction.
-    pub(super) async fn send(&mut self, records: Vec<Option<Encoded>>) -> Result<Sent> {
+    pub(super) async fn send(&mut self, records: Vec<Option<Encoded>>) -> Result<SentBatch> {
         let (mut deliveries, mut refusals, mut bytes) = (Vec::with_capacity(records.len()), Vec::new(), 0);
         let mut closed = HashMap::<Arc<str>, ClientError>::new();
         for (index, record) in records.iter().enumerate() {
@@ -190,31 +190,31 @@ impl<'a> Writer<'a> {
             if !closed.is_empty()
                 && let Some(error) = closed.get(topic)
             {
-                refusals.push(Refusal { index, partition: None, error: error.clone() });
+                refusals.push(RejectedRecord { index, partition: None, error: error.clone() });
                 continue;
             }
             let (partition, timestamp, key, value) = (*partition, *timestamp, key.as_deref(), value.as_deref());
             match self.producer.send(ProducerRecord { topic, partition, timestamp, key, value, headers }).await {
                 Ok(delivery) => deliveries[index] = Some(delivery),
                 Err(error) if self.is_transactional => {
-                    refusals.push(Refusal { index, partition: None, error });
+                    refusals.push(RejectedRecord { index, partition: None, error });
                     break;
                 }
                 Err(error) => {
-                    if self.keeps(topic, &error)? {
+                    if self.should_retry(topic, &error)? {
                         closed.insert(topic.clone(), error.clone());
-                        refusals.push(Refusal { index, partition: None, error });
+                        refusals.push(RejectedRecord { index, partition: None, error });
                     }
                 }
             }
         }
-        Ok(Sent { records, deliveries, refusals, bytes })
+        Ok(SentBatch { records, deliveries, refusals, bytes })
     }
 
     /// Keeps only the rejections that will be retried.
-    pub(super) fn sort_out(&mut self, outcome: &mut Outcome) -> Result<()> {
+    pub(super) fn retain_retriable(&mut self, outcome: &mut Outcome) -> Result<()> {
         for refusal in std::mem::take(&mut outcome.refusals) {
-            if self.keeps(outcome.topic_of(&refusal), &refusal.error)? {
+            if self.should_retry(outcome.topic_of(&refusal), &refusal.error)? {
                 outcome.refusals.push(refusal);
             }
         }
@@ -224,14 +224,14 @@ impl<'a> Writer<'a> {
     /// Returns whether to retry a rejected record. An invalid one is skipped, if tolerated.
     ///
     /// Differs: Java then skips after any error, such as a missing right to write.
-    fn keeps(&mut self, topic: &str, error: &ClientError) -> Result<bool> {
-        let is_bad = is_of_bad_record(error);
+    fn should_retry(&mut self, topic: &str, error: &ClientError) -> Result<bool> {
+        let is_bad = is_record_error(error);
         // The record only shared a batch with a bad one, so it can be retried immediately.
         if !is_bad && error.is(ErrorCode::InvalidRecord) {
             return Ok(true);
         }
         // Only a new task reads its secrets again.
-        if !is_bad && self.keeps_refused && error.authentication().is_none() {
+        if !is_bad && self.retries_rejected && error.authentication().is_none() {
             return Ok(true);
         }
         if !is_bad {
@@ -243,7 +243,7 @@ impl<'a> Writer<'a> {
 }
 
 /// Returns whether the brokers will never take a record, because of its content.
-pub(super) fn is_of_bad_record(error: &ClientError) -> bool {
+pub(super) fn is_record_error(error: &ClientError) -> bool {
     match error.code() {
         // The producer splits a batch that is too large as a message, but not one that is too large
         // for a segment, so `RecordListTooLarge` also affects good records.
@@ -256,7 +256,7 @@ pub(super) fn is_of_bad_record(error: &ClientError) -> bool {
 
 /// Converts a bad record's rejection to an error with a suggested fix.
 pub(super) fn bad_record(error: &ClientError) -> ConnectError {
-    let cure = match error.code() {
+    let suggested_fix = match error.code() {
         Some(ErrorCode::MessageTooLarge) => {
             ". To keep the record, set producer.override.compression.type=gzip (in MirrorMaker's file after SOURCE->TARGET.) if it \
              fits when compressed, or else raise the topic's max.message.bytes"
@@ -266,7 +266,7 @@ pub(super) fn bad_record(error: &ClientError) -> ConnectError {
         }
         _ => "",
     };
-    ConnectError::data(format!("{}{cure}", error.to_string().trim_end_matches('.')))
+    ConnectError::data(format!("{}{suggested_fix}", error.to_string().trim_end_matches('.')))
 }
 
 pub(super) fn unwritten(topic: &str, error: &ClientError) -> ConnectError {

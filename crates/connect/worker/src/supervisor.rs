@@ -4,28 +4,28 @@
 
 use ottla_connect_api::Result;
 use ottla_connect_api::internal::Factory;
-use ottla_connect_core::config::Resolved;
-use ottla_connect_core::plugins::guarded;
+use ottla_connect_core::config::ResolvedConfig;
+use ottla_connect_core::plugins::catch_panic;
 use ottla_connect_rest::bodies::TargetState;
 use tokio::time::{Instant, timeout};
 
 use super::admission::admit;
-use super::control::Order;
+use super::control::Command;
 use super::reporter::Subject;
 use super::restarts::Restarts;
-use super::run::{History, Run};
+use super::run::{RunHistory, Run};
 use super::{connector, sink, source};
 
 pub(super) async fn supervise(run: Run) {
     let mut restarts: Option<Restarts> = None;
-    let mut history = History::default();
+    let mut history = RunHistory::default();
     run.reporter.watch_start();
     while run.rest().await {
-        let Some(seat) = admit(&run).await else { continue };
+        let Some(slot) = admit(&run).await else { continue };
         let began = Instant::now();
         history.repeats_records = false;
-        let outcome = guarded(attempt(&run, &mut history)).await;
-        drop(seat);
+        let outcome = catch_panic(attempt(&run, &mut history)).await;
+        drop(slot);
         let Err(error) = outcome else { continue };
         if run.control.is_ending() {
             return run.reporter.warn(&format!("it has failed while it stopped: {error}"));
@@ -43,21 +43,21 @@ pub(super) async fn supervise(run: Run) {
             continue;
         }
         // Users must be able to stop a failed connector, because only then can they change offsets.
-        while let Order::Have(target) = order
+        while let Command::SetState(target) = order
             && (target != TargetState::Stopped || matches!(run.reporter.subject, Subject::Task(_)))
         {
             order = run.control.other_than(order).await;
         }
-        if matches!(order, Order::End(_)) {
+        if matches!(order, Command::End(_)) {
             return;
         }
     }
 }
 
-async fn attempt(run: &Run, history: &mut History) -> Result<()> {
+async fn attempt(run: &Run, history: &mut RunHistory) -> Result<()> {
     let config = run.load().await?;
     let Subject::Task(id) = &run.reporter.subject else { return connector::run(run, &config).await };
-    let mut resolved = Resolved::new(&config.worker, &run.task_config).await?.complete()?;
+    let mut resolved = ResolvedConfig::new(&config.worker, &run.task_config).await?.complete()?;
     resolved.redactor.extend(&config.redactor);
     run.reporter.set_redactor(resolved.redactor);
     resolved.properties.extend(config.converter_classes());

@@ -5,7 +5,7 @@
 use std::future::poll_fn;
 use std::sync::{Arc, LazyLock};
 
-use ottla_resource_limits::{Job, aside};
+use ottla_resource_limits::{Job, run_blocking};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -16,7 +16,7 @@ use super::reporter::Reporter;
 static RUNTIME: LazyLock<Option<Runtime>> =
     LazyLock::new(|| Builder::new_multi_thread().thread_name("connect-tasks").enable_all().build().ok());
 /// Without this bound, a thousand tasks that start at once would get hundreds of threads.
-static ASIDE: Semaphore = Semaphore::const_new(16);
+static BLOCKING_PERMITS: Semaphore = Semaphore::const_new(16);
 
 pub(super) fn spawn(job: Job, reporter: Arc<Reporter>, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     let mut work = Box::pin(work);
@@ -24,8 +24,8 @@ pub(super) fn spawn(job: Job, reporter: Arc<Reporter>, work: impl Future<Output 
         // Starting opens files named in the config, which may block forever.
         let may_block = job.is_slow() || reporter.is_starting();
         let mut poll = || job.run(|| work.as_mut().poll(context));
-        match may_block.then(|| ASIDE.try_acquire()) {
-            Some(Ok(_turn)) => aside(poll),
+        match may_block.then(|| BLOCKING_PERMITS.try_acquire()) {
+            Some(Ok(_turn)) => run_blocking(poll),
             _ => poll(),
         }
     }))

@@ -5,9 +5,9 @@ use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Connector, Context, Properties, Result};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 use ottla_connector_kit::bad_records::OnBadRecord;
-use ottla_connector_kit::batches::{BatchLimits, BatchTask, Item, Receiver};
+use ottla_connector_kit::batches::{BatchLimits, BatchTask, BatchItem, Receiver};
 use ottla_connector_kit::client::{Reply, excerpt};
-use ottla_connector_kit::keys::{Checked, choice, number, problem, refusal, text, with_confluent_keys};
+use ottla_connector_kit::keys::{Checked, choice, number, problem, config_error, text, with_confluent_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::url::escape;
@@ -59,7 +59,7 @@ impl Connector for LambdaSink {
 #[async_trait]
 impl SinkConnector for LambdaSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
-        let function = Function::new(config, context.clone()).map_err(refusal)?;
+        let function = Function::new(config, context.clone()).map_err(config_error)?;
         let bytes = if function.waits { MAX_SYNC_BYTES } else { MAX_ASYNC_BYTES };
         let limits = BatchLimits { records: config.count("aws.lambda.batch.size"), bytes, time_slice: time_slice::of(config) };
         Ok(Box::new(BatchTask::new(Box::new(function), limits, OnBadRecord::new(config, config.string("behavior.on.error")), context)))
@@ -131,7 +131,7 @@ fn outcome(reply: &Reply) -> Result<()> {
 
 #[async_trait]
 impl Receiver for Function {
-    fn prepare(&mut self, SinkRecord { record, origin }: &SinkRecord) -> Result<Option<Item>> {
+    fn prepare(&mut self, SinkRecord { record, origin }: &SinkRecord) -> Result<Option<BatchItem>> {
         let (timestamp, topic) = (Value::from(record.timestamp), Value::from(&*record.topic));
         let (partition, offset) = (origin.partition.partition, origin.offset);
         let mut body =
@@ -141,10 +141,10 @@ impl Receiver for Function {
             if data.value.is_null() { body.extend_from_slice(b"null") } else { json::write(data, true, &mut body)? }
         }
         body.extend_from_slice(b"}}");
-        Ok(Some(Item { url: String::new(), group: format!("{}-{partition}", origin.partition.topic), body: Some(body) }))
+        Ok(Some(BatchItem { url: String::new(), group: format!("{}-{partition}", origin.partition.topic), body: Some(body) }))
     }
 
-    async fn send(&mut self, items: &[Item]) -> Result<()> {
+    async fn send(&mut self, items: &[BatchItem]) -> Result<()> {
         let bodies: Vec<&[u8]> = items.iter().filter_map(|item| item.body.as_deref()).collect();
         let kind = if self.waits { "RequestResponse" } else { "Event" };
         let call = Call {

@@ -7,12 +7,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Context, Result};
 use ottla_connector_kit::client::excerpt;
-use ottla_connector_kit::keys::{Checked, flag, lacking, number, problem, text};
+use ottla_connector_kit::keys::{Checked, flag, default_only, number, problem, text};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::{tls_keys, url};
 use ottla_object_storage::{AwsLogin, Bucket, Connection, Error, ErrorKind, S3Options};
-use ottla_security::internal::http_client::Way;
+use ottla_security::internal::http_client::ProxyMode;
 
 use crate::objects::{self, Content, Store, blocking};
 use crate::service::{self, LOGIN};
@@ -46,9 +46,9 @@ const KEYS: &[ConfigKey] = &[
     flag("s3.send.digest", "false", "Whether uploads have Content-MD5, as Object Lock requires."),
     flag("s3.elastic.buffer.enable", "false", "Whether buffers may grow as needed. They always do."),
     service::provider_key("s3.credentials.provider.class"),
-    lacking("storage.class", "io.confluent.connect.s3.storage.S3Storage", "DirectorySinkConnector writes to a directory"),
-    lacking("s3.object.tagging", "false", "objects get no tags"),
-    lacking("s3.wan.mode", "false", "set store.url to the accelerated endpoint"),
+    default_only("storage.class", "io.confluent.connect.s3.storage.S3Storage", "DirectorySinkConnector writes to a directory"),
+    default_only("s3.object.tagging", "false", "objects get no tags"),
+    default_only("s3.wan.mode", "false", "set store.url to the accelerated endpoint"),
 ];
 
 const PROXY: ProxyKeys = ProxyKeys { address: "s3.proxy.url", port: None, user: "s3.proxy.user", password: "s3.proxy.password" };
@@ -89,7 +89,7 @@ pub(crate) fn open(config: &Config, context: Context) -> Checked<Box<dyn Store>>
         sends_md5: config.boolean("s3.send.digest"),
         part_bytes: config.count("s3.part.size") as u64,
         connection: Connection {
-            way: PROXY.read(config)?.map_or(Way::Direct, Way::Through),
+            way: PROXY.read(config)?.map_or(ProxyMode::Direct, ProxyMode::Through),
             tls: client_tls(config, "aws.", &[])?,
             attempt_timeout: config.millis("s3.request.timeout.ms"),
             call_timeout: Duration::MAX,

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{Config, ConnectError, Context, Data, Field, Header, Record, Result, Schema, SchemaRef, Struct, Type, Value};
 use ottla_connector_datum::MAY_SHARE_TOPIC;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
 use crate::filter::TableId;
 use crate::table::{Column, Table, TableRules};
@@ -46,18 +46,18 @@ pub enum Snapshot {
 
 /// The source position of the current change, as shown in the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum ChangePosition {
     Snapshot,
     Lsn(u64),
     Binlog(Arc<str>, u64),
 }
 
-impl Display for Place {
+impl Display for ChangePosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Snapshot => f.write_str("snapshot"),
-            Place::Lsn(lsn) => write!(f, "{:X}/{:X}", lsn >> 32, lsn & 0xffff_ffff),
-            Place::Binlog(file, position) => write!(f, "{file}:{position}"),
+            ChangePosition::Snapshot => f.write_str("snapshot"),
+            ChangePosition::Lsn(lsn) => write!(f, "{:X}/{:X}", lsn >> 32, lsn & 0xffff_ffff),
+            ChangePosition::Binlog(file, position) => write!(f, "{file}:{position}"),
         }
     }
 }
@@ -85,7 +85,7 @@ pub enum Change {
 
 pub struct Events {
     /// The position of the current change, which the connector updates.
-    pub place: Place,
+    pub place: ChangePosition,
     pub(crate) window: Window,
     context: Context,
     connector: &'static str,
@@ -129,7 +129,7 @@ impl Events {
         );
         let heartbeat_topic = [config.string("topic.heartbeat.prefix"), prefix].join(delimiter);
         Ok(Events {
-            place: Place::Snapshot,
+            place: ChangePosition::Snapshot,
             window: Window::new(config, &flavor.placeholder),
             context: context.clone(),
             connector: flavor.connector,
@@ -193,18 +193,18 @@ impl Events {
 
     /// Returns the repair advice for rows that are missing or stale in the topic.
     pub fn read_again(&self, table: &TableId) -> String {
-        format!("run ottla connect snapshot {} {}", inert::shell_word(&self.context.connector), inert::shell_word(&table.to_string()))
+        format!("run ottla connect snapshot {} {}", escape::shell_word(&self.context.connector), escape::shell_word(&table.to_string()))
     }
 
     /// Returns the repair advice for rows deleted without an event, which no snapshot removes.
-    pub fn refill(&self, table: &TableId) -> String {
+    pub fn refill_advice(&self, table: &TableId) -> String {
         format!("empty its copy, and {}", self.read_again(table))
     }
 
     /// Warns of a problem that does not affect the data, once per task and message.
     pub fn warn_once(&mut self, message: &str) {
         if self.warned.insert(message.to_owned()) {
-            self.context.warn(&inert::line(message));
+            self.context.warn(&escape::line(message));
         }
     }
 
@@ -214,15 +214,15 @@ impl Events {
     pub fn unconvertible(&mut self, table: &Table, column: usize, reason: &str) -> Result<Value> {
         let column = &table.columns[column];
         if self.on_failure == "fail" || column.schema.as_ref().is_some_and(|schema| !schema.optional) {
-            return Err(ConnectError::failed(inert::line(&format!("a value in {}.{} {reason}", table.id, column.name))));
+            return Err(ConnectError::failed(escape::line(&format!("a value in {}.{} {reason}", table.id, column.name))));
         }
         let (flaw, remedy) = match reason.split_once(", which needs ") {
             Some((flaw, setting)) => (flaw, format!("set {setting}")),
             None => (reason, "correct such values, or give the column the type text in the table and in its copies".to_owned()),
         };
         let problem = format!("a value {flaw}, so events have null in its place");
-        let cure = format!("{remedy}; then {}", self.read_again(&table.id));
-        self.record(&Discrepancy::new("unconvertible-value", &table.id, problem, cure).in_column(column.name.clone()));
+        let suggested_fix = format!("{remedy}; then {}", self.read_again(&table.id));
+        self.record(&Discrepancy::new("unconvertible-value", &table.id, problem, suggested_fix).in_column(column.name.clone()));
         Ok(Value::Null)
     }
 
@@ -289,10 +289,10 @@ impl Events {
     fn show_to_window(&mut self, table: &Table, change: &Change) {
         match change {
             Change::Read(_) => {}
-            Change::Create(new) => self.window.see(table, None, Some(new)),
-            Change::Update(old, new) => self.window.see(table, old.as_deref(), Some(new)),
-            Change::Delete(old) => self.window.see(table, Some(old), None),
-            Change::DeleteWithoutKey(old) => self.window.see_without_key(table, old),
+            Change::Create(new) => self.window.observe(table, None, Some(new)),
+            Change::Update(old, new) => self.window.observe(table, old.as_deref(), Some(new)),
+            Change::Delete(old) => self.window.observe(table, Some(old), None),
+            Change::DeleteWithoutKey(old) => self.window.observe_without_key(table, old),
             Change::Truncate => self.window.redefine(&table.id),
         }
     }
@@ -302,8 +302,8 @@ impl Events {
         if self.skipped.iter().any(|skipped| skipped == op) {
             if op == "t" {
                 let problem = "it was truncated, and skipped.operations leaves that out, so a copy keeps the old rows";
-                let cure = format!("{}; skipped.operations=none sends later truncates", self.refill(&table.id));
-                self.record(&Discrepancy::new("skipped-truncate", &table.id, problem, cure));
+                let suggested_fix = format!("{}; skipped.operations=none sends later truncates", self.refill_advice(&table.id));
+                self.record(&Discrepancy::new("skipped-truncate", &table.id, problem, suggested_fix));
             }
             return;
         }

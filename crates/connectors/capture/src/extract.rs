@@ -35,7 +35,7 @@ pub const KEYS: &[ConfigKey] = &[
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Deletes {
+pub enum DeleteMode {
     Drop,
     /// The value is null, and keeps the row's schema.
     Null,
@@ -44,16 +44,16 @@ pub enum Deletes {
     Rewrite,
 }
 
-impl Deletes {
+impl DeleteMode {
     /// Returns the delete handling mode, and whether tombstones are kept.
-    pub fn of(config: &Config) -> (Deletes, bool) {
+    pub fn of(config: &Config) -> (DeleteMode, bool) {
         let is_old = !config.is_set(MODE) && (config.is_set("delete.handling.mode") || config.is_set("drop.tombstones"));
         let mode = config.string(if is_old { "delete.handling.mode" } else { MODE });
         let deletes = match mode {
-            "drop" => Deletes::Drop,
-            "tombstone" | "none" => Deletes::Null,
-            "delete-to-tombstone" => Deletes::Tombstone,
-            _ => Deletes::Rewrite,
+            "drop" => DeleteMode::Drop,
+            "tombstone" | "none" => DeleteMode::Null,
+            "delete-to-tombstone" => DeleteMode::Tombstone,
+            _ => DeleteMode::Rewrite,
         };
         (deletes, if is_old { !config.boolean("drop.tombstones") } else { mode == "rewrite-with-tombstone" })
     }
@@ -83,7 +83,7 @@ impl Reference {
         config.list(key).iter().filter(|entry| !entry.is_empty()).map(parse).collect()
     }
 
-    pub fn find(&self, envelope: &Schema) -> Option<Found> {
+    pub fn find(&self, envelope: &Schema) -> Option<EnvelopeField> {
         let inner = self.block.as_ref().and_then(|block| {
             let outer = envelope.index_of(block)?;
             Some((outer, Some(envelope.fields()[outer].schema.index_of(&self.field)?)))
@@ -92,17 +92,17 @@ impl Reference {
         let schema = &envelope.fields()[outer].schema;
         let mut schema = Schema::clone(inner.map_or(schema, |inner| &schema.fields()[inner].schema));
         (schema.optional, schema.default) = (true, None);
-        Some(Found { outer, inner, field: Field::new(&self.name, schema) })
+        Some(EnvelopeField { outer, inner, field: Field::new(&self.name, schema) })
     }
 }
 
-pub struct Found {
+pub struct EnvelopeField {
     outer: usize,
     inner: Option<usize>,
     pub field: Field,
 }
 
-impl Found {
+impl EnvelopeField {
     pub fn value(&self, envelope: &[Value]) -> Value {
         match (self.inner, &envelope[self.outer]) {
             (None, value) => value.clone(),
@@ -117,12 +117,12 @@ struct Layout {
     before: usize,
     after: usize,
     row: SchemaRef,
-    fields: Vec<Found>,
-    headers: Vec<Found>,
+    fields: Vec<EnvelopeField>,
+    headers: Vec<EnvelopeField>,
 }
 
 pub(crate) struct ExtractNewRecordState {
-    deletes: Deletes,
+    deletes: DeleteMode,
     keeps_tombstones: bool,
     replaces_nulls: bool,
     fields: Vec<Reference>,
@@ -134,11 +134,11 @@ pub(crate) struct ExtractNewRecordState {
 
 impl ExtractNewRecordState {
     pub(crate) fn new(config: &Config) -> ExtractNewRecordState {
-        let (deletes, keeps_tombstones) = Deletes::of(config);
+        let (deletes, keeps_tombstones) = DeleteMode::of(config);
         ExtractNewRecordState {
             deletes,
             keeps_tombstones,
-            replaces_nulls: deletes == Deletes::Rewrite && config.boolean("replace.null.with.default"),
+            replaces_nulls: deletes == DeleteMode::Rewrite && config.boolean("replace.null.with.default"),
             fields: Reference::all(config, "add.fields"),
             headers: Reference::all(config, "add.headers"),
             route: config.optional("route.by.field").map(str::to_owned),
@@ -148,7 +148,7 @@ impl ExtractNewRecordState {
     }
 }
 
-fn layout(envelope: &Schema, deletes: Deletes, fields: &[Reference], headers: &[Reference]) -> Result<Layout> {
+fn layout(envelope: &Schema, deletes: DeleteMode, fields: &[Reference], headers: &[Reference]) -> Result<Layout> {
     let place = |name| envelope.index_of(name).ok_or_else(|| ConnectError::data(format!("the change event has no field {name}")));
     let find = |references: &[Reference]| references.iter().filter_map(|it| it.find(envelope)).collect::<Vec<_>>();
     let (before, after, fields) = (place("before")?, place("after")?, find(fields));
@@ -157,7 +157,7 @@ fn layout(envelope: &Schema, deletes: Deletes, fields: &[Reference], headers: &[
     if all != envelope.fields()[before].schema.fields() {
         return Err(ConnectError::data("before and after of the change event have different fields"));
     }
-    let deleted = (deletes == Deletes::Rewrite).then(|| Field::new("__deleted", Schema::shared(Type::String, true)));
+    let deleted = (deletes == DeleteMode::Rewrite).then(|| Field::new("__deleted", Schema::shared(Type::String, true)));
     for added in deleted.into_iter().chain(fields.iter().map(|found| found.field.clone())) {
         if all.iter().any(|field| field.name == added.name) {
             return Err(ConnectError::config(format!("the row has a field {} already: rename it in add.fields", added.name)));
@@ -183,7 +183,7 @@ impl Transformation for ExtractNewRecordState {
             }
         };
         let layout = self.layouts.get(&schema, || layout(&schema, self.deletes, &self.fields, &self.headers))?;
-        let header = |it: &Found| Header { key: it.field.name.clone(), data: Data::new(it.field.schema.clone(), it.value(&envelope)) };
+        let header = |it: &EnvelopeField| Header { key: it.field.name.clone(), data: Data::new(it.field.schema.clone(), it.value(&envelope)) };
         record.headers.extend(layout.headers.iter().map(header));
         let added: Vec<Value> = layout.fields.iter().map(|found| found.value(&envelope)).collect();
         let is_delete = envelope[layout.after].is_null();
@@ -194,14 +194,14 @@ impl Transformation for ExtractNewRecordState {
                 _ if op == Some("t") => {
                     let table = table_of(&Struct::new(schema.clone(), envelope.clone()).into(), &record.topic);
                     let problem = "ExtractNewRecordState has dropped a truncate, so the copy keeps the rows before it";
-                    let cure = "delete them there, or use io.debezium.connector.jdbc.JdbcSinkConnector with truncate.enabled=true";
-                    self.discrepancies.push(Discrepancy::new("dropped-truncate", table, problem, cure));
+                    let suggested_fix = "delete them there, or use io.debezium.connector.jdbc.JdbcSinkConnector with truncate.enabled=true";
+                    self.discrepancies.push(Discrepancy::new("dropped-truncate", table, problem, suggested_fix));
                     return Ok(None);
                 }
                 _ if op != Some("d") => return Ok(None),
-                Deletes::Drop => return Ok(None),
-                Deletes::Null => Data::new(schema.fields()[layout.after].schema.clone(), Value::Null),
-                Deletes::Tombstone | Deletes::Rewrite => Data::default(),
+                DeleteMode::Drop => return Ok(None),
+                DeleteMode::Null => Data::new(schema.fields()[layout.after].schema.clone(), Value::Null),
+                DeleteMode::Tombstone | DeleteMode::Rewrite => Data::default(),
             };
             return Ok(Some(record));
         };
@@ -218,16 +218,16 @@ impl Transformation for ExtractNewRecordState {
             }
         }
         record.value = match self.deletes {
-            Deletes::Drop if is_delete => return Ok(None),
-            Deletes::Tombstone if is_delete => Data::default(),
-            Deletes::Null if is_delete => Data::new(row.schema().clone(), Value::Null),
+            DeleteMode::Drop if is_delete => return Ok(None),
+            DeleteMode::Tombstone if is_delete => Data::default(),
+            DeleteMode::Null if is_delete => Data::new(row.schema().clone(), Value::Null),
             deletes => {
                 let mut values = row.into_values();
                 for (value, field) in values.iter_mut().zip(layout.row.fields()).filter(|(value, _)| self.replaces_nulls && value.is_null())
                 {
                     *value = field.schema.default.clone().unwrap_or_default();
                 }
-                values.extend((deletes == Deletes::Rewrite).then(|| is_delete.to_string().into()).into_iter().chain(added));
+                values.extend((deletes == DeleteMode::Rewrite).then(|| is_delete.to_string().into()).into_iter().chain(added));
                 Data::new(layout.row.clone(), Struct::new(layout.row.clone(), values))
             }
         };

@@ -5,7 +5,7 @@
 use std::fmt::{self, Display};
 
 use ottla_connect_api::{Config, ConnectError, Result};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::common::pattern::Pattern;
 
 /// A table in PostgreSQL's schema or MySQL's database. It is shown as `namespace.name`.
@@ -123,7 +123,7 @@ impl Filter {
     }
 
     /// Returns the query that the user has given for a table's snapshot.
-    pub fn own_query(&self, table: &TableId) -> Option<&str> {
+    pub fn query_override(&self, table: &TableId) -> Option<&str> {
         let name = table.to_string();
         self.queries.iter().find(|(listed, _)| *listed == name).map(|(_, query)| query.as_str())
     }
@@ -135,9 +135,9 @@ impl Filter {
             let (problem, lower) = (format!("snapshot.select.statement.overrides has {listed}"), listed.to_lowercase());
             let is_near =
                 |table: &TableId| lower == table.name.to_lowercase() || format!(".{lower}").ends_with(&format!(".{table}").to_lowercase());
-            match captured.iter().find(|table| is_near(table) && self.own_query(table).is_none()) {
-                Some(table) => return Err(ConnectError::config(inert::line(&format!("{problem}: write the table's name as {table}")))),
-                None => warn(&inert::line(&format!("{problem}, which is not a captured table, so its query has no effect"))),
+            match captured.iter().find(|table| is_near(table) && self.query_override(table).is_none()) {
+                Some(table) => return Err(ConnectError::config(escape::line(&format!("{problem}: write the table's name as {table}")))),
+                None => warn(&escape::line(&format!("{problem}, which is not a captured table, so its query has no effect"))),
             }
         }
         Ok(())
@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_with_a_query_of_its_own_may_be_quoted() {
+    fn query_overrides_accept_quoted_table_names() {
         let names = [r#"public."Orders""#, "`shop`.`a``b`", "shop.it's"].map(unquoted);
         assert_eq!(names, ["public.Orders", "shop.a`b", "shop.it's"]);
     }

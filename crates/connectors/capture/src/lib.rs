@@ -25,8 +25,8 @@ pub mod types;
 mod window;
 
 pub use config::{config_def, problems};
-pub use events::{Change, Events, Flavor, Place, Snapshot, Source, now_nanos};
-pub use extract::{Deletes, KEYS as EXTRACT_KEYS, Reference};
+pub use events::{Change, Events, Flavor, ChangePosition, Snapshot, Source, now_nanos};
+pub use extract::{DeleteMode, KEYS as EXTRACT_KEYS, Reference};
 pub use filter::{Filter, Patterns, Selection, TableId};
 pub use names::{Adjustment, topic as legal_topic};
 use ottla_connect_api::{ConfigDef, Plugin};

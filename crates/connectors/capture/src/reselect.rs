@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_of_the_keys_choose_columns() {
+    fn old_and_new_key_prefixes_select_columns() {
         for (alias, prefix) in [("r", "post.processors.r."), ("reselector", "reselector."), ("reselector", "post.processors.reselector.")] {
             let keys = format!("post.processors={alias} {prefix}type=CLASS {prefix}{INCLUDE}=s.t:a.* {prefix}{NULLS}=false");
             let all = Reselectors::of(&config(&keys)).unwrap();

@@ -44,7 +44,7 @@ fn a_changed_key_is_a_delete_a_tombstone_and_a_create() {
 }
 
 #[test]
-fn a_truncate_says_that_transforms_may_merge_its_table_with_others() {
+fn truncates_get_the_shared_topic_header_with_transforms() {
     let is_marked = |keys: &str| {
         let out = records(&format!("skipped.operations=none {keys}"), vec![Change::Truncate]).unwrap();
         out[0].headers.iter().any(|header| header.key == ottla_connector_datum::MAY_SHARE_TOPIC)
@@ -53,7 +53,7 @@ fn a_truncate_says_that_transforms_may_merge_its_table_with_others() {
 }
 
 #[test]
-fn a_mask_hides_text_and_refuses_what_it_cannot_hide() {
+fn masking_hides_strings_and_rejects_other_types() {
     let out = records("column.mask.with.2.chars=s.t.note", vec![Change::Create(row(1))]).unwrap();
     assert_eq!(out[0].value.value.get("after").unwrap().to_string(), "Struct{id=1,note=**}");
     assert!(records("column.mask.with.2.chars=s.t.id", Vec::new()).unwrap_err().to_string().contains("cannot be masked"));
@@ -68,7 +68,7 @@ fn a_placeholder_is_not_truncated() {
 }
 
 #[test]
-fn a_query_for_a_name_that_nearly_fits_is_refused() {
+fn a_query_override_with_a_near_miss_table_name_is_rejected() {
     for (name, wanted) in [("s.t", Some(0)), ("s.gone", Some(1)), ("xs.t", Some(1)), ("s.T", None), ("t", None), ("d.s.t", None)] {
         let filter = Filter::new(&config(&format!("snapshot.select.statement.overrides.{name}=query")).unwrap(), "schema").unwrap();
         let mut warnings = 0;
@@ -78,7 +78,7 @@ fn a_query_for_a_name_that_nearly_fits_is_refused() {
 }
 
 #[test]
-fn each_mode_of_unwrapping_treats_a_delete_and_its_tombstone_in_its_way() {
+fn each_unwrap_mode_handles_deletes_and_tombstones() {
     let cases = [
         ("", "typed null"),
         ("delete.tombstone.handling.mode=drop drop.tombstones=false", ""),
@@ -99,7 +99,7 @@ fn each_mode_of_unwrapping_treats_a_delete_and_its_tombstone_in_its_way() {
 }
 
 #[test]
-fn a_delete_without_its_old_row_is_not_taken_for_a_truncate() {
+fn a_delete_without_its_old_row_is_not_treated_as_a_truncate() {
     let mut delete = records("", vec![Change::Delete(row(1))]).unwrap().remove(0);
     let Value::Struct(event) = delete.value.value else { panic!("an event is a struct") };
     let (schema, mut values) = (event.schema().clone(), event.into_values());

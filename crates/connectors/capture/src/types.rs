@@ -308,7 +308,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_look_as_in_java() {
+    fn timestamps_are_formatted_as_in_java() {
         assert_eq!(zoned_timestamp(-500_000, 0), "1969-12-31T23:59:59.5Z");
         assert_eq!(zoned_timestamp(10_000_000, 3), "1970-01-01T00:00:10.000Z");
         assert_eq!(zoned_timestamp(epoch_days(-43, 3, 15) * DAY_MICROS, 0), "-0043-03-15T00:00:00Z");
@@ -325,7 +325,7 @@ mod tests {
         }
 
         #[test]
-        fn short_decimals_are_read_as_long_ones(text in r"-?[0-9]{1,12}(\.[0-9]{1,12})?") {
+        fn decimal_fast_path_matches_the_general_parser(text in r"-?[0-9]{1,12}(\.[0-9]{1,12})?") {
             prop_assert_eq!(decimal(&text).unwrap().into_bigint_and_exponent(), text.parse::<BigDecimal>().unwrap().into_bigint_and_exponent());
         }
     }

@@ -16,7 +16,7 @@ const ENTRY_BYTES: usize = 64;
 
 /// Why a chunk has to be read again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Spoiled {
+pub(crate) enum RereadReason {
     /// A truncate or a migration.
     Replaced,
     TooManyChanges,
@@ -25,9 +25,9 @@ pub(crate) enum Spoiled {
     Unidentified,
 }
 
-enum Touch {
+enum RowChange {
     /// The row was deleted, or an event contained all of it.
-    Told,
+    Superseded,
     /// No event had the whole row, so the chunk's row is emitted with these newer values.
     Newer(Vec<(usize, Value)>),
 }
@@ -36,16 +36,16 @@ pub(crate) struct Window {
     /// Whether the config lets an insert or an update go without an event.
     may_skip: bool,
     placeholder: Placeholder,
-    open: Option<Box<Open>>,
+    open: Option<Box<OpenWindow>>,
 }
 
-pub(crate) struct Open {
+pub(crate) struct OpenWindow {
     table: Arc<Table>,
     /// The indexes of the columns that identify a row.
     identity: Vec<usize>,
-    touched: HashMap<String, Touch>,
+    touched: HashMap<String, RowChange>,
     bytes: usize,
-    pub(crate) spoiled: Option<Spoiled>,
+    pub(crate) spoiled: Option<RereadReason>,
     /// The last change's envelope, and the index in it of each column of `table`.
     places: Option<(SchemaRef, Vec<Option<usize>>)>,
 }
@@ -58,72 +58,72 @@ impl Window {
     }
 
     pub(crate) fn open(&mut self, table: Arc<Table>, identity: Vec<usize>) {
-        self.open = Some(Box::new(Open { table, identity, touched: HashMap::new(), bytes: 0, spoiled: None, places: None }));
+        self.open = Some(Box::new(OpenWindow { table, identity, touched: HashMap::new(), bytes: 0, spoiled: None, places: None }));
     }
 
-    pub(crate) fn close(&mut self) -> Option<Box<Open>> {
+    pub(crate) fn close(&mut self) -> Option<Box<OpenWindow>> {
         self.open.take()
     }
 
     pub(crate) fn redefine(&mut self, table: &TableId) {
         if let Some(open) = self.open.as_mut().filter(|open| open.table.id == *table) {
-            open.spoiled = Some(Spoiled::Replaced);
+            open.spoiled = Some(RereadReason::Replaced);
         }
     }
 
     /// Observes the old and new row of every streamed change, even one without an event.
-    pub(crate) fn see(&mut self, table: &Table, old: Option<&[Value]>, new: Option<&[Value]>) {
+    pub(crate) fn observe(&mut self, table: &Table, old: Option<&[Value]>, new: Option<&[Value]>) {
         if let Some(open) = self.open.as_mut().filter(|open| open.spoiled.is_none() && open.table.id == table.id) {
             open.spoiled = open.note(table, [old, new], self.may_skip, &self.placeholder).err();
         }
     }
 
     /// Observes a deleted row that lacks part of its record key.
-    pub(crate) fn see_without_key(&mut self, table: &Table, old: &[Value]) {
+    pub(crate) fn observe_without_key(&mut self, table: &Table, old: &[Value]) {
         match self.open.as_mut().filter(|open| open.table.id == table.id && open.identity == open.table.key_columns) {
-            Some(open) => open.spoiled = Some(Spoiled::Unidentified),
-            None => self.see(table, Some(old), None),
+            Some(open) => open.spoiled = Some(RereadReason::Unidentified),
+            None => self.observe(table, Some(old), None),
         }
     }
 }
 
-impl Open {
-    fn note(&mut self, table: &Table, [old, new]: [Option<&[Value]>; 2], may_skip: bool, placeholder: &Placeholder) -> Result<(), Spoiled> {
+impl OpenWindow {
+    fn note(&mut self, table: &Table, [old, new]: [Option<&[Value]>; 2], may_skip: bool, placeholder: &Placeholder) -> Result<(), RereadReason> {
         if self.identity.is_empty() {
-            return Err(Spoiled::Unidentified);
+            return Err(RereadReason::Unidentified);
         }
         let places = match self.places.take() {
             Some((envelope, places)) if Arc::ptr_eq(&envelope, &table.envelope) => places,
-            _ => self.places_in(table).ok_or(Spoiled::OtherColumns)?,
+            _ => self.indexes_in(table).ok_or(RereadReason::OtherColumns)?,
         };
         let name = |row: &[Value]| identify(self.identity.iter().filter_map(|&column| places[column]).map(|place| &row[place]));
         let (old_name, new_name) = (old.map(name), new.map(name));
         if let Some(name) = old_name.filter(|name| Some(name) != new_name.as_ref()) {
-            self.put(name, Touch::Told);
+            self.put(name, RowChange::Superseded);
         }
         if let (Some(name), Some(row)) = (new_name, new) {
             let lacks_values = row.iter().any(|value| placeholder.matches(value));
             let touch = match self.touched.get_mut(&name) {
-                _ if !lacks_values && !may_skip => Touch::Told,
+                _ if !lacks_values && !may_skip => RowChange::Superseded,
                 // The chunk's value may be older than the one that an event has had.
-                Some(Touch::Told) if lacks_values => Touch::Told,
+                Some(RowChange::Superseded) if lacks_values => RowChange::Superseded,
                 before => {
-                    let mut values = if let Some(Touch::Newer(values)) = before { std::mem::take(values) } else { Vec::new() };
+                    let mut values = if let Some(RowChange::Newer(values)) = before { std::mem::take(values) } else { Vec::new() };
                     let known = places.iter().enumerate().filter_map(|(column, place)| Some((column, &row[(*place)?])));
                     for (column, value) in known.filter(|(_, value)| !placeholder.matches(value)) {
                         self.bytes += size(value);
                         values.push((column, value.clone()));
                     }
-                    Touch::Newer(values)
+                    RowChange::Newer(values)
                 }
             };
             self.put(name, touch);
         }
         self.places = Some((table.envelope.clone(), places));
-        if self.bytes > MAX_BYTES { Err(Spoiled::TooManyChanges) } else { Ok(()) }
+        if self.bytes > MAX_BYTES { Err(RereadReason::TooManyChanges) } else { Ok(()) }
     }
 
-    fn put(&mut self, name: String, touch: Touch) {
+    fn put(&mut self, name: String, touch: RowChange) {
         let bytes = name.len() + ENTRY_BYTES;
         if self.touched.insert(name, touch).is_none() {
             self.bytes += bytes;
@@ -132,7 +132,7 @@ impl Open {
 
     /// Maps column indexes to those of `other`. Returns `None` after a schema change. `other` may
     /// only lack columns, as PostgreSQL's changes do for generated ones.
-    fn places_in(&self, other: &Table) -> Option<Vec<Option<usize>>> {
+    fn indexes_in(&self, other: &Table) -> Option<Vec<Option<usize>>> {
         let own = &self.table;
         let find = |table: &Table, name: &str| table.columns.iter().position(|it| it.name == name).filter(|&place| table.needs(place));
         let places: Vec<_> = own.columns.iter().map(|column| find(other, &column.name)).collect();
@@ -143,12 +143,12 @@ impl Open {
     }
 
     /// Returns the chunk's rows that no streamed change has superseded.
-    pub(crate) fn sift(&self, mut rows: Vec<Vec<Value>>) -> Vec<Vec<Value>> {
+    pub(crate) fn reconcile(&self, mut rows: Vec<Vec<Value>>) -> Vec<Vec<Value>> {
         if !self.touched.is_empty() {
             rows.retain_mut(|row| match self.touched.get(&identify(self.identity.iter().map(|&column| &row[column]))) {
                 None => true,
-                Some(Touch::Told) => false,
-                Some(Touch::Newer(values)) => {
+                Some(RowChange::Superseded) => false,
+                Some(RowChange::Newer(values)) => {
                     values.iter().for_each(|(column, value)| row[*column] = value.clone());
                     true
                 }

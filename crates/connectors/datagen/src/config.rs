@@ -14,7 +14,7 @@ pub(crate) const SEED: &str = "random.seed";
 
 /// Keys of `ksql-datagen` and of Confluent Cloud, each with the key that does their job here.
 /// Confluent's own tutorials have them, although the Java connector ignores them too.
-const IDLE: [(&str, &str); 3] = [("maxInterval", MAX_INTERVAL), ("format", "value.converter"), ("output.data.format", "value.converter")];
+const IGNORED_KEYS: [(&str, &str); 3] = [("maxInterval", MAX_INTERVAL), ("format", "value.converter"), ("output.data.format", "value.converter")];
 
 pub(crate) fn config_def() -> ConfigDef {
     let not_empty = |text: &str| if text.is_empty() { Err("String must be non-empty".to_owned()) } else { Ok(()) };
@@ -31,12 +31,12 @@ pub(crate) fn config_def() -> ConfigDef {
         long(ITERATIONS, "The records of each task, after which it stops. Below 1 there is no limit.").default("-1"),
         long(SEED, "With the same seed, a task makes the same records.").importance(Importance::Low),
     ])
-    .with_keys(&IDLE.map(|(name, _)| string(name, "It has no effect, as in Confluent's connector.").importance(Importance::Low)))
+    .with_keys(&IGNORED_KEYS.map(|(name, _)| string(name, "It has no effect, as in Confluent's connector.").importance(Importance::Low)))
 }
 
 /// Returns a warning about the keys that are set and have no effect.
-pub(crate) fn idle_keys(config: &Config) -> Option<String> {
-    let set = IDLE.iter().filter(|(name, _)| config.is_set(name));
+pub(crate) fn ignored_keys(config: &Config) -> Option<String> {
+    let set = IGNORED_KEYS.iter().filter(|(name, _)| config.is_set(name));
     let sentences: Vec<_> = set.map(|(name, real)| format!("{name} has no effect, as in Confluent's connector; set {real}.")).collect();
     (!sentences.is_empty()).then(|| sentences.join(" "))
 }

@@ -46,7 +46,7 @@ impl Connector for Datagen {
 impl SourceConnector for Datagen {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
         let records = Records::load(config).await.map_err(|problem| ConnectError::config(problem.message))?;
-        records.warnings().iter().cloned().chain(config::idle_keys(config)).for_each(|warning| context.warn(&warning));
+        records.warnings().iter().cloned().chain(config::ignored_keys(config)).for_each(|warning| context.warn(&warning));
         Ok(Box::new(Task::start(config, records, context.task.unwrap_or(0), &offsets)?))
     }
 

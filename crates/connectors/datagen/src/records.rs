@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Data, Result, Schema, Type, Value};
-use ottla_data::registry::{self, Options, Plan};
-use ottla_generator::{Generator, Unions, quickstarts};
+use ottla_data::registry::{self, Options, ValueCodec};
+use ottla_generator::{Generator, UnionEncoding, quickstarts};
 use ottla_schema::limits::TEXT_BYTES;
 use ottla_schema::{Codec, CodecOptions, SchemaType, Strictness};
 use ottla_wire::common::random::Random;
@@ -15,7 +15,7 @@ use crate::config::{KEY_FIELD, QUICKSTART, SCHEMA_FILENAME, SCHEMA_STRING};
 pub(crate) struct Records {
     generator: Generator,
     codec: Box<dyn Codec>,
-    plan: Box<dyn Plan>,
+    plan: Box<dyn ValueCodec>,
     /// The position of the key among the fields.
     key: Option<usize>,
 }
@@ -62,7 +62,7 @@ impl Records {
         let mut records = Records {
             plan: registry::plan(schema, &[], &[], Options::default()).map_err(|error| error.to_string())?,
             codec: schema.codec(&CodecOptions { plain_json: true, ..CodecOptions::default() }).map_err(|error| error.to_string())?,
-            generator: Generator::of_schema(schema, &[], Unions::Named)?,
+            generator: Generator::of_schema(schema, &[], UnionEncoding::Named)?,
             key: None,
         };
         // Generate one record, so that a schema that always fails is caught by validation.

@@ -43,7 +43,7 @@ async fn a_new_task_continues_the_records_of_the_old_one() {
 }
 
 #[tokio::test]
-async fn a_schema_comes_from_a_file_and_idle_keys_get_a_warning() {
+async fn loads_a_schema_file_and_warns_of_ignored_keys() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let day = r#"{"type": "int", "logicalType": "date", "arg.properties": {"options": [3]}}"#;
     std::fs::write(&file, format!(r#"{{"type": "record", "name": "R", "fields": [{{"name": "day", "type": {day}}}]}}"#)).unwrap();

@@ -18,7 +18,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn digits_read_back_unless_one_is_missing(bytes: Vec<u8>) {
+        fn hex_round_trips_and_rejects_odd_lengths(bytes: Vec<u8>) {
             prop_assert_eq!(decode(&(encode(&bytes) + "0")), None);
             prop_assert_eq!(decode(&encode(&bytes)), Some(bytes));
         }

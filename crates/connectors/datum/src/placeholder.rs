@@ -28,7 +28,7 @@ impl Placeholder {
         });
 
     /// The repair advice for a value that a sink has neither received nor stored.
-    pub const CURE: &str =
+    pub const FIX_HINT: &str =
         "give the source's table REPLICA IDENTITY FULL, and read it again with ottla connect snapshot on the source connector";
 
     pub fn new(config: &Config) -> Placeholder {
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn each_type_has_its_form() {
+    fn the_placeholder_is_recognized_in_each_type() {
         let own = placeholder(Some("hex:3fc3a9")).unwrap();
         let forms = [
             "?é".into(),

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_time_without_an_offset_is_in_the_zone() {
+    fn the_zone_applies_only_to_times_without_an_offset() {
         assert_eq!(millis("1970-01-01 08:00:01.5", "GMT+8"), Some(1500));
         assert_eq!(millis("1970-01-01T00:00:01Z", "GMT+8"), Some(1000));
         assert_eq!(millis("1970-01-01 00:53:28+00:53:28", "-05:30"), Some(0));
@@ -167,7 +167,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn a_far_moment_reads_back(micros in 253_402_300_800_000_000..i64::MAX) {
+        fn years_beyond_9999_round_trip(micros in 253_402_300_800_000_000..i64::MAX) {
             let since = SignedDuration::from_micros(micros);
             proptest::prop_assert_eq!(parse_far(&far_text(since)), Some(since));
         }

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_line_does_not_continue_one_that_was_cut_short() {
+    async fn a_new_line_is_not_appended_to_a_torn_one() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, "a\nwho").expect("written");
         let mut task = start(&file.path().display().to_string()).await.expect("starts");

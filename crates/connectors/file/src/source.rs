@@ -28,7 +28,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// How many of the last bytes are read again, to see that the file still has them.
 const TAIL_BYTES: usize = 256;
 /// How long a task waits at the end of its file.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) fn config_def() -> ConfigDef {
     let not_empty = |text: &str| if text.is_empty() { Err("String must be non-empty".to_owned()) } else { Ok(()) };
@@ -102,7 +102,7 @@ struct Task {
     context: Context,
 }
 
-enum Found {
+enum ReadResult {
     /// The new bytes, preceded by the re-read tail.
     Bytes(Arc<File>, Vec<u8>),
     Missing,
@@ -115,14 +115,14 @@ fn overlap(at: u64) -> usize {
     usize::try_from(at).map_or(TAIL_BYTES, |at| at.min(TAIL_BYTES))
 }
 
-fn look(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut bytes: Vec<u8>) -> io::Result<Found> {
+fn read_chunk(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut bytes: Vec<u8>) -> io::Result<ReadResult> {
     let named = match std::fs::metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         other => Some(other?),
     };
     let file = match (open, &named) {
         (Some(file), _) => file,
-        (None, None) => return Ok(Found::Missing),
+        (None, None) => return Ok(ReadResult::Missing),
         // Opening a pipe would wait for its writer, and a pipe has no positions.
         (None, Some(named)) if !named.is_file() => return Err(io::Error::other("it is not a regular file")),
         (None, Some(_)) => Arc::new(File::open(path)?),
@@ -131,18 +131,18 @@ fn look(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut bytes: Ve
     // While the successor is empty, the writer may still have the old file open.
     let has_successor = named.is_some_and(|named| (named.dev(), named.ino()) != (opened.dev(), opened.ino()) && named.len() > 0);
     if opened.len() < at || (opened.len() == at && has_successor) {
-        return Ok(Found::Replaced);
+        return Ok(ReadResult::Replaced);
     }
     bytes.resize(overlap(at) + usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)), 0);
     let length = file.read_at(&mut bytes, at - overlap(at) as u64)?;
     bytes.truncate(length);
-    let Some((found, unread)) = bytes.split_at_checked(overlap(at)) else { return Ok(Found::Replaced) };
+    let Some((found, unread)) = bytes.split_at_checked(overlap(at)) else { return Ok(ReadResult::Replaced) };
     // A file may be truncated and grow past the position between two reads, as during a pause. If
     // its writer does not append, that leaves zeros up to the old end. Those after the position
     // stand for lines that were never read.
     let has_new_zeros = at > 0 && found != tail && found.iter().all(|byte| *byte == 0);
     let continues = if has_new_zeros { unread.first() != Some(&0) } else { found.ends_with(tail) };
-    Ok(if continues { Found::Bytes(file, bytes) } else { Found::Replaced })
+    Ok(if continues { ReadResult::Bytes(file, bytes) } else { ReadResult::Replaced })
 }
 
 /// Returns what standard input gives within one pause. A read of it cannot be cancelled, so one thread
@@ -160,7 +160,7 @@ async fn standard_input() -> Vec<u8> {
     });
     tokio::select! {
         Some(bytes) = async { CHUNKS.lock().await.recv().await } => bytes,
-        () = tokio::time::sleep(PAUSE) => Vec::new(),
+        () = tokio::time::sleep(POLL_INTERVAL) => Vec::new(),
     }
 }
 
@@ -178,8 +178,8 @@ impl Task {
         let (open, at, tail) = (self.file.take(), self.lines.end(), self.tail.clone());
         // Allocate here: the allocator would hoard chunks allocated on a blocking thread.
         let bytes = Vec::with_capacity(TAIL_BYTES + CHUNK_BYTES);
-        match blocking(move || look(&path, open, at, &tail, bytes)).await?.map_err(ConnectError::failed)? {
-            Found::Bytes(file, bytes) => {
+        match blocking(move || read_chunk(&path, open, at, &tail, bytes)).await?.map_err(ConnectError::failed)? {
+            ReadResult::Bytes(file, bytes) => {
                 (self.file, self.is_missing) = (Some(file), false);
                 self.tail = bytes[bytes.len().saturating_sub(TAIL_BYTES)..].to_vec();
                 if bytes.len() > overlap(at) {
@@ -187,18 +187,18 @@ impl Task {
                     return Ok(());
                 }
             }
-            Found::Missing if self.is_missing => {}
-            Found::Missing => {
+            ReadResult::Missing if self.is_missing => {}
+            ReadResult::Missing => {
                 self.is_missing = true;
                 self.context.warn(&format!("{} does not exist; the task waits for it", self.name()));
             }
-            Found::Replaced => {
+            ReadResult::Replaced => {
                 (self.lines, self.tail) = (Lines::at(0), Vec::new());
                 self.context.warn(&format!("{} was truncated or replaced after byte {at}; the task reads it from its start", self.name()));
                 return Ok(());
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         Ok(())
     }
 
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn zeros_in_place_of_unread_lines_spoil_no_line() {
+    async fn zeros_left_by_truncation_do_not_corrupt_lines() {
         let folder = tempfile::tempdir().expect("a directory");
         let path = folder.path().join("in");
         std::fs::write(&path, "old\n").expect("written");

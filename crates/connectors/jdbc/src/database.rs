@@ -9,7 +9,7 @@ use ottla_connect_api::ConfigType::{Boolean, Int, Long, Password, String as Text
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Context, ErrorKind, Properties, Result};
 
 use crate::dialect::{Dialect, TableId};
-use crate::driver::{Column, Driver, Login, Row, Session, Statement, Table, TableEntry, TableKind};
+use crate::driver::{Column, Driver, ConnectOptions, Row, Session, Statement, Table, TableEntry, TableKind};
 use crate::time;
 use crate::url::Url;
 
@@ -68,7 +68,7 @@ pub(crate) fn not_data(error: ConnectError) -> ConnectError {
 
 pub(crate) struct Database {
     driver: &'static dyn Driver,
-    login: Login,
+    login: ConnectOptions,
     attempts: usize,
     backoff: Duration,
     pub(crate) zone: TimeZone,
@@ -106,7 +106,7 @@ impl Database {
         }
         let unit = Duration::from_millis(if dialect == Dialect::Postgres { 1000 } else { 1 });
         let in_url = url.parameters.limit("socketTimeout", unit).map_err(problem)?.filter(|_| !config.is_set("query.timeout.ms"));
-        let login = Login { url, limit: in_url.unwrap_or(config.millis("query.timeout.ms")), creates };
+        let login = ConnectOptions { url, limit: in_url.unwrap_or(config.millis("query.timeout.ms")), creates };
         driver.check(&login).map_err(problem)?;
         Ok(Database {
             driver: *driver,

@@ -130,7 +130,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_quoted_name_reads_back(parts in prop::collection::vec("[a.\"`' ]{1,6}", 1..4)) {
+        fn quoted_names_round_trip(parts in prop::collection::vec("[a.\"`' ]{1,6}", 1..4)) {
             let id = TableId(parts);
             for dialect in [Dialect::Postgres, Dialect::Mysql] {
                 prop_assert_eq!(&TableId::parse(&id.quoted(dialect)), &id);

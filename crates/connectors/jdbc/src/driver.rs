@@ -10,7 +10,7 @@ use crate::url::Url;
 
 /// Connection settings. The user and password are among the URL's parameters.
 #[derive(Clone)]
-pub struct Login {
+pub struct ConnectOptions {
     pub url: Url,
     /// The query timeout. The server's lock timeout should not exceed it.
     pub limit: Duration,
@@ -23,9 +23,9 @@ pub trait Driver: Send + Sync {
     fn dialect(&self) -> Dialect;
 
     /// Validates the URL without connecting.
-    fn check(&self, login: &Login) -> Result<(), String>;
+    fn check(&self, login: &ConnectOptions) -> Result<(), String>;
 
-    async fn connect(&self, login: &Login) -> Result<Box<dyn Session>>;
+    async fn connect(&self, login: &ConnectOptions) -> Result<Box<dyn Session>>;
 }
 
 /// A connection. Dropping it rolls back its transaction.

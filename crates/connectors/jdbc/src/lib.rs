@@ -20,20 +20,20 @@ use ottla_connect_api::Plugin;
 use ottla_connector_datum::time;
 
 pub use crate::dialect::{Dialect, TableId};
-pub use crate::driver::{Cell, Column, Driver, Login, Row, Session, SqlType, Statement, Table, TableEntry, TableKind, Unit};
-use crate::sink::{JdbcSink, Original};
+pub use crate::driver::{Cell, Column, Driver, ConnectOptions, Row, Session, SqlType, Statement, Table, TableEntry, TableKind, Unit};
+use crate::sink::{JdbcSink, Flavor};
 pub use crate::url::{Parameters, Server, Url};
 
 /// Returns the sinks and the source, which reach the databases of these drivers.
 pub fn plugins(drivers: &'static [&'static dyn Driver]) -> Vec<Plugin> {
     vec![
         Plugin::sink("io.confluent.connect.jdbc.JdbcSinkConnector", sink::confluent_keys, move || {
-            Box::new(JdbcSink { drivers, original: Original::Confluent })
+            Box::new(JdbcSink { drivers, original: Flavor::Confluent })
         })
         // Stored configs have the short names, which Debezium's class would make ambiguous.
         .with_aliases(&["io.aiven.connect.jdbc.JdbcSinkConnector", "JdbcSinkConnector", "JdbcSink"]),
         Plugin::sink("io.debezium.connector.jdbc.JdbcSinkConnector", sink::debezium_keys, move || {
-            Box::new(JdbcSink { drivers, original: Original::Debezium })
+            Box::new(JdbcSink { drivers, original: Flavor::Debezium })
         }),
         Plugin::source("io.confluent.connect.jdbc.JdbcSourceConnector", source::config_def, move || {
             Box::new(source::JdbcSource::new(drivers))

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parameter_that_nothing_took_is_refused_by_name() {
+    fn an_unknown_parameter_is_rejected_by_name() {
         let mut parameters = Url::parse("jdbc:mysql://db/shop?PASSWORD=a%26b+c&cache=1&other=secret").unwrap().parameters;
         assert_eq!(parameters.take("password").as_deref(), Some("a&b c"));
         assert_eq!(parameters.finish(&["cache"]).unwrap_err(), "ottla's driver does not have the connection parameter other; remove it");

@@ -49,8 +49,8 @@ impl OnBadRecord {
         }
         // The error may quote a value, so only the log has it.
         let problem = "the sink has skipped a record that it cannot write";
-        let cure = "set errors.tolerance=all and errors.deadletterqueue.topic.name, which keeps such records with their errors";
-        skipped(&records[index], "skipped-record", problem, cure, context);
+        let suggested_fix = "set errors.tolerance=all and errors.deadletterqueue.topic.name, which keeps such records with their errors";
+        skipped(&records[index], "skipped-record", problem, suggested_fix, context);
         None
     }
 }
@@ -58,9 +58,9 @@ impl OnBadRecord {
 /// The offset of the fatal record in each partition. The next task restarts there, so anything
 /// written after it would be duplicated and out of order.
 #[derive(Default)]
-pub struct Stops(SinkOffsets);
+pub struct FatalOffsets(SinkOffsets);
 
-impl Stops {
+impl FatalOffsets {
     /// Notes a bad record, if it fails the task.
     pub fn add(&mut self, record: &SinkRecord, on_bad: OnBadRecord) {
         if on_bad == OnBadRecord::Fail {
@@ -89,7 +89,7 @@ pub fn place(record: &SinkRecord) -> String {
 }
 
 /// Returns the error for an unsuitable type. With a schema it recurs, so it is not skippable.
-pub fn misshapen(data: &Data, message: String) -> ConnectError {
+pub fn shape_error(data: &Data, message: String) -> ConnectError {
     if data.schema.is_some() && !data.value.is_null() { ConnectError::failed(message) } else { ConnectError::data(message) }
 }
 
@@ -100,18 +100,18 @@ pub fn missing_field(data: &Data, name: &str, message: String) -> ConnectError {
         let is_nested = |(first, rest): (&str, &str)| schema.index_of(first).is_some_and(|at| may_have(&schema.fields()[at].schema, rest));
         matches!(schema.ty, Type::Map(..)) || schema.index_of(name).is_some() || name.split_once('.').is_some_and(is_nested)
     }
-    if data.schema.as_deref().is_some_and(|schema| may_have(schema, name)) { ConnectError::data(message) } else { misshapen(data, message) }
+    if data.schema.as_deref().is_some_and(|schema| may_have(schema, name)) { ConnectError::data(message) } else { shape_error(data, message) }
 }
 
 /// Records in the ledger a record skipped because of the sink's own config.
-fn skipped(record: &SinkRecord, kind: &'static str, problem: &str, cure: &str, context: &Context) {
-    context.record(&Discrepancy::new(kind, &record.origin.partition.topic, problem, cure), &record.origin);
+fn skipped(record: &SinkRecord, kind: &'static str, problem: &str, suggested_fix: &str, context: &Context) {
+    context.record(&Discrepancy::new(kind, &record.origin.partition.topic, problem, suggested_fix), &record.origin);
 }
 
 /// Records a skipped tombstone in the ledger. `deleting` advises how to enable deletes.
 pub fn skipped_tombstone(record: &SinkRecord, deleting: Option<&str>, context: &Context) {
-    let cure = format!("{}drop tombstones with the Filter transform", deleting.map(|it| format!("{it}, or ")).unwrap_or_default());
-    skipped(record, "skipped-tombstone", "a record without a value was skipped, so nothing was deleted", &cure, context);
+    let suggested_fix = format!("{}drop tombstones with the Filter transform", deleting.map(|it| format!("{it}, or ")).unwrap_or_default());
+    skipped(record, "skipped-tombstone", "a record without a value was skipped, so nothing was deleted", &suggested_fix, context);
 }
 
 /// Returns the error of a tombstone that `behavior.on.null.values=fail` forbids.

@@ -9,9 +9,9 @@ use ottla_connect_api::{ConnectError, Context, ErrorKind, Origin, Rejection, Res
 use ottla_wire::internal::SharedSort;
 use tokio::time::Instant;
 
-use crate::bad_records::{OnBadRecord, Stops};
+use crate::bad_records::{OnBadRecord, FatalOffsets};
 
-pub struct Item {
+pub struct BatchItem {
     /// Empty if the receiver has a single URL.
     pub url: String,
     /// Items share a request only if they have the same group and the same URL.
@@ -23,10 +23,10 @@ pub struct Item {
 #[async_trait]
 pub trait Receiver: Send {
     /// Returns `None` for a record that is to be skipped.
-    fn prepare(&mut self, record: &SinkRecord) -> Result<Option<Item>>;
+    fn prepare(&mut self, record: &SinkRecord) -> Result<Option<BatchItem>>;
 
     /// Sends one request, with its retries. An error of kind `Data` blames one of the items.
-    async fn send(&mut self, items: &[Item]) -> Result<()>;
+    async fn send(&mut self, items: &[BatchItem]) -> Result<()>;
 }
 
 pub struct BatchLimits {
@@ -41,7 +41,7 @@ pub struct BatchTask {
     receiver: Box<dyn Receiver>,
     limits: BatchLimits,
     on_error: OnBadRecord,
-    stops: Stops,
+    stops: FatalOffsets,
     context: Context,
     /// The progress of a `put` that has failed, and that the worker may repeat.
     interrupted: Option<Progress>,
@@ -55,13 +55,13 @@ struct Progress {
 
 impl BatchTask {
     pub fn new(receiver: Box<dyn Receiver>, limits: BatchLimits, on_error: OnBadRecord, context: Context) -> BatchTask {
-        BatchTask { receiver, limits, on_error, stops: Stops::default(), context, interrupted: None }
+        BatchTask { receiver, limits, on_error, stops: FatalOffsets::default(), context, interrupted: None }
     }
 
     /// Returns the number of items that can share a request with the first one.
-    fn batch_length(&self, items: &[Item]) -> usize {
+    fn batch_length(&self, items: &[BatchItem]) -> usize {
         let (first, mut bytes) = (&items[0], 0);
-        let fits = |item: &&Item| {
+        let fits = |item: &&BatchItem| {
             bytes += item.body.as_ref().map_or(0, Vec::len) + 1;
             item.body.is_some() && item.url == first.url && item.group == first.group && bytes <= self.limits.bytes
         };
@@ -133,7 +133,7 @@ impl SinkTask for BatchTask {
         let is_repeated = |it: &Progress| records.iter().map(|record| &record.origin).take(it.done.len()).eq(&it.done);
         let mut progress = self.interrupted.take().filter(is_repeated).unwrap_or_else(|| {
             // If the worker never received the rejection, the partition would stay blocked.
-            self.stops = Stops::default();
+            self.stops = FatalOffsets::default();
             Progress { done: Vec::new(), rejections: Vec::new() }
         });
         if let Err(error) = self.deliver(records, &mut progress).await {
@@ -169,21 +169,21 @@ mod tests {
     use super::*;
 
     /// Rejects `x`, fails to prepare `u`, and is unavailable the first time it gets `w`.
-    struct Picky {
+    struct FlakyReceiver {
         accepted: Arc<Mutex<Vec<String>>>,
         was_away: bool,
     }
 
     #[async_trait]
-    impl Receiver for Picky {
-        fn prepare(&mut self, record: &SinkRecord) -> Result<Option<Item>> {
+    impl Receiver for FlakyReceiver {
+        fn prepare(&mut self, record: &SinkRecord) -> Result<Option<BatchItem>> {
             match record.record.value.value.to_string() {
                 text if text == "u" => Err(ConnectError::data("unfit")),
-                text => Ok(Some(Item { url: String::new(), group: String::new(), body: Some(text.into_bytes()) })),
+                text => Ok(Some(BatchItem { url: String::new(), group: String::new(), body: Some(text.into_bytes()) })),
             }
         }
 
-        async fn send(&mut self, items: &[Item]) -> Result<()> {
+        async fn send(&mut self, items: &[BatchItem]) -> Result<()> {
             let text: String = items.iter().map(|item| char::from(item.body.as_ref().unwrap()[0])).collect();
             if text.contains('w') && !std::mem::replace(&mut self.was_away, true) {
                 return Err(ConnectError::retriable("away"));
@@ -205,7 +205,7 @@ mod tests {
     /// As `put`, and also returns the number of calls.
     async fn put_in_slices(letters: &str, on_error: OnBadRecord, time_slice: Duration) -> (String, Vec<usize>, usize) {
         let accepted = Arc::default();
-        let receiver = Box::new(Picky { accepted: Arc::clone(&accepted), was_away: false });
+        let receiver = Box::new(FlakyReceiver { accepted: Arc::clone(&accepted), was_away: false });
         let mut task =
             BatchTask::new(receiver, BatchLimits { records: 4, bytes: 100, time_slice }, on_error, Context::new("c", None, |_| {}));
         let record = |(offset, letter): (i64, char)| SinkRecord {

@@ -11,7 +11,7 @@ use hyper::{HeaderMap, Method, Request, StatusCode};
 use ottla_connect_api::{ConnectError, Result};
 use ottla_security::internal::http_client::{HttpClient, Limits, Proxy};
 use ottla_security::tls::ClientTls;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use serde_json::Value;
 
 use crate::url;
@@ -85,7 +85,7 @@ impl Reply {
     pub fn error(&self, detail: &str, login: &str) -> ConnectError {
         let message = self.describe(detail);
         match self.status.as_u16() {
-            status if is_passing(status) => ConnectError::retriable(message),
+            status if is_transient(status) => ConnectError::retriable(message),
             401 => ConnectError::failed(format!("{message}; check {login}")),
             403 => ConnectError::failed(format!("{message}; check {login}, and the rights of that login")),
             _ => ConnectError::failed(message),
@@ -94,7 +94,7 @@ impl Reply {
 }
 
 /// Returns whether a status is transient, so that a retry may succeed.
-pub fn is_passing(status: u16) -> bool {
+pub fn is_transient(status: u16) -> bool {
     matches!(status, 408 | 429 | 500 | 502..)
 }
 
@@ -102,8 +102,8 @@ pub fn is_passing(status: u16) -> bool {
 pub fn excerpt(text: &str) -> String {
     let text = text.trim();
     match text.char_indices().nth(MAX_EXCERPT) {
-        Some((end, _)) => format!("{}...", inert::line(&text[..end])),
-        None => inert::line(text).into_owned(),
+        Some((end, _)) => format!("{}...", escape::line(&text[..end])),
+        None => escape::line(text).into_owned(),
     }
 }
 

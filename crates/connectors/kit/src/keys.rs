@@ -31,7 +31,7 @@ pub const fn choice(name: &'static str, words: &'static [&'static str], doc: &'s
 }
 
 /// A key of the Java connector for which only the default is supported.
-pub const fn lacking(name: &'static str, default: &'static str, reason: &'static str) -> ConfigKey {
+pub const fn default_only(name: &'static str, default: &'static str, reason: &'static str) -> ConfigKey {
     text(name, "Only the default is supported.").default(default).fixed(reason)
 }
 
@@ -45,8 +45,8 @@ pub fn with_confluent_keys(def: ConfigDef) -> ConfigDef {
         text("reporter.bootstrap.servers", UNUSED),
         text("reporter.result.topic.replication.factor", UNUSED),
         text("reporter.error.topic.replication.factor", UNUSED),
-        lacking("reporter.result.topic.name", "", NO_REPORTS),
-        lacking("reporter.error.topic.name", "", NO_REPORTS),
+        default_only("reporter.result.topic.name", "", NO_REPORTS),
+        default_only("reporter.error.topic.name", "", NO_REPORTS),
     ])
 }
 
@@ -56,6 +56,6 @@ pub fn problem(key: &str, reason: &str) -> ConfigProblem {
 }
 
 /// Returns the error of a task that cannot start.
-pub fn refusal(problem: ConfigProblem) -> ConnectError {
+pub fn config_error(problem: ConfigProblem) -> ConnectError {
     ConnectError::config(problem.message)
 }

@@ -7,9 +7,9 @@ use ottla_wire::common::random::Random;
 use ottla_wire::internal::Backoff;
 
 /// The maximum backoff, unless the initial one is longer.
-const MAX_PAUSE: Duration = Duration::from_secs(20);
+const MAX_BACKOFF: Duration = Duration::from_secs(20);
 /// The cap on a server's `Retry-After`.
-const MAX_ASKED_PAUSE: Duration = Duration::from_secs(60);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// The remaining retries. Each request starts from a copy of its task's value.
 #[derive(Clone, Copy, Debug)]
@@ -21,7 +21,7 @@ pub struct Retries {
 
 impl Retries {
     pub fn new(max: usize, first_pause: Duration) -> Retries {
-        Retries { left: max, failures: 0, pauses: Backoff::new(first_pause, MAX_PAUSE.max(first_pause)) }
+        Retries { left: max, failures: 0, pauses: Backoff::new(first_pause, MAX_BACKOFF.max(first_pause)) }
     }
 
     /// Waits for the next try. It returns the error if that is not retriable, and fails the task if
@@ -35,7 +35,7 @@ impl Retries {
             return Err(ConnectError::failed(error));
         }
         self.left -= 1;
-        let pause = self.pauses.spread(self.failures, &mut Random::from_entropy()).max(asked.unwrap_or_default().min(MAX_ASKED_PAUSE));
+        let pause = self.pauses.spread(self.failures, &mut Random::from_entropy()).max(asked.unwrap_or_default().min(MAX_RETRY_AFTER));
         context.warn(&format!("{error}; trying again in {} ms", pause.as_millis()));
         tokio::time::sleep(pause).await;
         self.failures = self.failures.saturating_add(1);
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_last_try_fails_the_task() {
+    async fn exhausted_retries_fail_the_task() {
         let (mut retries, context) = (Retries::new(1, Duration::ZERO), Context::new("c", Some(0), |_| {}));
         assert_eq!(retries.after(ConnectError::retriable("away"), None, &context).await, Ok(()));
         assert_eq!(retries.after(ConnectError::retriable("away"), None, &context).await, Err(ConnectError::failed("away")));

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_is_absolute_and_holds_no_login() {
+    fn a_url_must_be_absolute_and_without_credentials() {
         assert_eq!(base("https://[::1]:9200/search/").as_deref(), Ok("https://[::1]:9200/search"));
         for wrong in ["", "localhost:9200", "ftp://a", "http://a:b", "http://a:99999", "http://a/?b", "http://a/#b", "http://u:p@a"] {
             assert!(base(wrong).is_err(), "{wrong}");

@@ -8,11 +8,11 @@ use ottla_client::{Admin, ClientError, ErrorCode};
 use ottla_connect_api::TopicPartition;
 use ottla_wire::internal::Collect;
 
-pub(crate) type Extents = BTreeMap<TopicPartition, Result<Range<i64>, ClientError>>;
+pub(crate) type OffsetRanges = BTreeMap<TopicPartition, Result<Range<i64>, ClientError>>;
 
 /// Leaves out the partitions that do not exist, for which a request for offsets would wait.
-pub(crate) async fn extents(admin: &Admin, mut partitions: BTreeSet<TopicPartition>) -> Extents {
-    let mut extents = Extents::new();
+pub(crate) async fn extents(admin: &Admin, mut partitions: BTreeSet<TopicPartition>) -> OffsetRanges {
+    let mut extents = OffsetRanges::new();
     let mut topics: Vec<String> = partitions.iter().map(|partition| partition.topic.clone()).collect();
     topics.dedup();
     if topics.is_empty() {

@@ -10,7 +10,7 @@ use ottla_connect_api::{Config, ConfigProblem, ConnectError, Properties, Result,
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_name;
 
-use crate::keys::{CLIENT_PREFIXES, is_of_connection, is_own};
+use crate::keys::{CLIENT_PREFIXES, is_connection_key, is_own};
 use crate::policy::Policy;
 
 /// The interval used when 0 seconds is configured.
@@ -23,12 +23,12 @@ pub enum Side {
 }
 
 /// Regular expressions for whole names.
-pub(crate) struct Names(Option<Pattern>);
+pub(crate) struct NamePatterns(Option<Pattern>);
 
-impl Names {
-    fn new(config: &Config, key: &str) -> Result<Names, ConfigProblem> {
+impl NamePatterns {
+    fn new(config: &Config, key: &str) -> Result<NamePatterns, ConfigProblem> {
         let pattern = Some(config.list(key).join("|")).filter(|text| !text.is_empty()).map(|text| Pattern::whole(&text));
-        pattern.transpose().map(Names).map_err(|error| ConfigProblem::new(key, format!("{key} has an invalid regular expression: {error}")))
+        pattern.transpose().map(NamePatterns).map_err(|error| ConfigProblem::new(key, format!("{key} has an invalid regular expression: {error}")))
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
@@ -39,9 +39,9 @@ impl Names {
 pub struct Flow {
     pub config: Config,
     pub policy: Policy,
-    pub(crate) excluded_configs: Names,
-    topics: [Names; 2],
-    groups: [Names; 2],
+    pub(crate) excluded_configs: NamePatterns,
+    topics: [NamePatterns; 2],
+    groups: [NamePatterns; 2],
     /// The worker's own connection, for a config that names no target.
     worker: Properties,
 }
@@ -52,7 +52,7 @@ impl Flow {
     }
 
     fn read(config: &Config, worker: &Properties) -> Result<Flow, ConfigProblem> {
-        let names = |key| Names::new(config, key);
+        let names = |key| NamePatterns::new(config, key);
         let flow = Flow {
             config: config.clone(),
             policy: Policy::new(config),
@@ -182,14 +182,14 @@ impl Flow {
             ClientKind::Producer => "producer",
         };
         let mut properties = self.config.with_prefix(&format!("{name}.cluster."));
-        properties.retain(|key, _| is_of_connection(key));
+        properties.retain(|key, _| is_connection_key(key));
         let mut shared = self.config.with_prefix(&format!("{role}."));
         shared.retain(|key, _| client_key(&format!("{role}.{key}")).is_some());
         properties.extend(shared);
         properties.extend(self.config.with_prefix(&format!("{name}.{role}.")));
         // The worker's credentials are sent only to the worker's own cluster.
         if side == Side::Target && !properties.contains_key("bootstrap.servers") {
-            properties = self.worker.clone().into_iter().filter(|(key, _)| is_of_connection(key)).chain(properties).collect();
+            properties = self.worker.clone().into_iter().filter(|(key, _)| is_connection_key(key)).chain(properties).collect();
         }
         properties
     }
@@ -249,7 +249,7 @@ fn client_key(key: &str) -> Option<(&'static str, &str)> {
 pub fn why_unused(key: &str) -> Option<String> {
     let (prefix, rest) = client_key(key)?;
     let kind = match prefix.rsplit('.').nth(1) {
-        _ if is_of_connection(rest) => return None,
+        _ if is_connection_key(rest) => return None,
         Some("consumer") => ClientKind::Consumer,
         Some("producer") => ClientKind::Producer,
         Some("admin") => ClientKind::Admin,

@@ -8,13 +8,13 @@ use bytes::{Buf, BufMut, Bytes};
 use ottla_connect_api::{ConnectError, Data, JsonMap, Record, RecordHeader, Result, Schema, TopicPartition, Type, Value};
 use ottla_wire::common::clock::{Clock, SystemClock};
 
-use crate::runs::{Pair, Run};
+use crate::runs::{OffsetPair, Run};
 
 /// Its value has four int64 for each run: `from`, `upstream`, `downstream` and `count`.
 const RUNS_HEADER: &[u8] = b"ottla.runs";
 /// The header that holds the target cluster's id.
 const TARGET_HEADER: &[u8] = b"ottla.target";
-/// Its value has two int64: the fields of a [`Start`].
+/// Its value has two int64: the fields of a [`TaskStart`].
 const START_HEADER: &[u8] = b"ottla.start";
 const VERSION: i16 = 0;
 /// No log gets this far, and the sum of two such numbers does not overflow.
@@ -68,7 +68,7 @@ pub(crate) fn has_other_target(headers: &[RecordHeader], own: &RecordHeader) -> 
 
 /// A task's start, which orders the tasks that have copied a partition.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Start {
+pub(crate) struct TaskStart {
     /// The end offset of the offset-syncs topic when the task started.
     end_of_syncs: i64,
     /// A tie-breaker only, because clocks may differ.
@@ -80,13 +80,13 @@ pub(crate) fn start_header(end_of_syncs: Option<i64>, time_ms: i64) -> RecordHea
     RecordHeader { key: Bytes::from_static(START_HEADER), value }
 }
 
-fn read_start(mut bytes: &[u8]) -> Option<Start> {
-    Some(Start { end_of_syncs: offset(&mut bytes)?, time_ms: bytes.try_get_i64().ok()? })
+fn read_start(mut bytes: &[u8]) -> Option<TaskStart> {
+    Some(TaskStart { end_of_syncs: offset(&mut bytes)?, time_ms: bytes.try_get_i64().ok()? })
 }
 
 /// Returns whether the sync at offset `place` comes from a zombie task, whose successor has already
 /// written one. `newest` tracks the partition's latest task start.
-pub(crate) fn is_of_replaced_task(headers: &[RecordHeader], place: i64, newest: &mut Start) -> bool {
+pub(crate) fn is_from_zombie(headers: &[RecordHeader], place: i64, newest: &mut TaskStart) -> bool {
     let value = headers.iter().find(|header| header.key == START_HEADER).and_then(|header| header.value.as_deref());
     let Some(start) = value.and_then(read_start) else { return false };
     // A start beyond this offset refers to an offset-syncs topic that was since re-created.
@@ -118,7 +118,7 @@ pub(crate) struct Checkpoint {
     pub(crate) group: String,
     /// The partition, with its topic name in the target cluster.
     pub(crate) partition: TopicPartition,
-    pub(crate) offsets: Pair,
+    pub(crate) offsets: OffsetPair,
     pub(crate) metadata: String,
 }
 
@@ -126,7 +126,7 @@ impl Checkpoint {
     pub(crate) fn read(mut key: &[u8], mut value: &[u8]) -> Option<Checkpoint> {
         let (group, partition, value) = (string(&mut key)?, partition(&mut key)?, &mut value);
         value.try_get_i16().ok().filter(|version| *version == VERSION)?;
-        let offsets = Pair { upstream: offset(value)?, downstream: offset(value)? };
+        let offsets = OffsetPair { upstream: offset(value)?, downstream: offset(value)? };
         Some(Checkpoint { group, partition, offsets, metadata: string(value)? })
     }
 
@@ -202,29 +202,29 @@ mod tests {
     }
 
     #[test]
-    fn the_syncs_of_a_task_count_until_its_successor_has_written_one() {
-        let mut newest = Start::default();
-        let mut is_ignored = |start: Option<i64>, place: i64| is_of_replaced_task(&[start_header(start, 0)], place, &mut newest);
+    fn a_tasks_syncs_are_ignored_once_its_successor_writes_one() {
+        let mut newest = TaskStart::default();
+        let mut is_ignored = |start: Option<i64>, place: i64| is_from_zombie(&[start_header(start, 0)], place, &mut newest);
         assert!(!is_ignored(Some(3), 3) && !is_ignored(Some(3), 10) && !is_ignored(Some(9), 11));
         assert!(is_ignored(Some(3), 12) && is_ignored(Some(3), 13));
         assert!(!is_ignored(Some(9), 14) && !is_ignored(None, 15));
         // The offset-syncs topic was re-created.
         assert!(!is_ignored(Some(0), 0) && !is_ignored(Some(0), 20));
-        assert!(!is_of_replaced_task(&[], 20, &mut Start { end_of_syncs: 9, time_ms: 0 }));
+        assert!(!is_from_zombie(&[], 20, &mut TaskStart { end_of_syncs: 9, time_ms: 0 }));
     }
 
     #[test]
-    fn the_clock_orders_only_tasks_between_whose_starts_no_sync_was_written() {
-        let mut newest = Start::default();
-        let mut is_ignored = |end: i64, time_ms: i64| is_of_replaced_task(&[start_header(Some(end), time_ms)], 10, &mut newest);
+    fn start_time_only_breaks_ties_between_tasks() {
+        let mut newest = TaskStart::default();
+        let mut is_ignored = |end: i64, time_ms: i64| is_from_zombie(&[start_header(Some(end), time_ms)], 10, &mut newest);
         assert!(!is_ignored(3, 2000) && is_ignored(3, 1000) && !is_ignored(3, 2000));
         assert!(!is_ignored(4, 500) && is_ignored(3, 2000));
     }
 
     proptest! {
         #[test]
-        fn a_checkpoint_is_read_as_it_was_written(group in ".{0,9}", metadata in ".{0,9}", upstream in 0..MAX_OFFSET) {
-            let offsets = Pair { upstream, downstream: 7 };
+        fn checkpoints_round_trip(group in ".{0,9}", metadata in ".{0,9}", upstream in 0..MAX_OFFSET) {
+            let offsets = OffsetPair { upstream, downstream: 7 };
             let checkpoint = Checkpoint { group, partition: TopicPartition::new("A.t", 3), offsets, metadata };
             let record = checkpoint.record("checkpoints");
             let (Value::Bytes(key), Value::Bytes(value)) = (record.key.value, record.value.value) else { panic!("not bytes") };
@@ -233,7 +233,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_cause_a_panic(numbers in prop::collection::vec(prop_oneof![9 => 0..9i64, 1 => any::<i64>()], 0..5).prop_map(|it| it.repeat(4))) {
+        fn arbitrary_bytes_never_panic(numbers in prop::collection::vec(prop_oneof![9 => 0..9i64, 1 => any::<i64>()], 0..5).prop_map(|it| it.repeat(4))) {
             crate::fuzz(&numbers.into_iter().flat_map(i64::to_be_bytes).collect::<Vec<_>>());
         }
     }

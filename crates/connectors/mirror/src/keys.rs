@@ -26,7 +26,7 @@ pub(crate) const CLIENT_PREFIXES: [&str; 11] = [
 const NO_JAVA: &str = "Java classes do not run in ottla";
 const NO_JMX: &str = "ottla has no JMX, and its worker has /metrics";
 /// Differs: also excludes schema validation configs, which would make the target reject records.
-const OWN_CONFIGS: &str = "follower.replication.throttled.replicas,leader.replication.throttled.replicas,\
+const EXCLUDED_CONFIGS: &str = "follower.replication.throttled.replicas,leader.replication.throttled.replicas,\
                            message.timestamp.difference.max.ms,log.message.timestamp.before.max.ms,log.message.timestamp.after.max.ms,\
                            message.timestamp.type,unclean.leader.election.enable,min.insync.replicas,\
                            .*schema.validation.*,.*subject.name.strategy";
@@ -62,7 +62,7 @@ const KEYS: &[ConfigKey] = &[
     key("topics.exclude", List, r"mm2.*\.internal,.*\.replica,__.*", "The topics to leave out, as regular expressions."),
     key("groups", List, ".*", "The groups whose offsets are translated, as regular expressions."),
     key("groups.exclude", List, "console-consumer-.*,connect-.*,__.*", "The groups to leave out, as regular expressions."),
-    key("config.properties.exclude", List, OWN_CONFIGS, "The topic configs that are not copied, as regular expressions."),
+    key("config.properties.exclude", List, EXCLUDED_CONFIGS, "The topic configs that are not copied, as regular expressions."),
     key("use.defaults.from", Text, "target", "Whose default a topic config has that the source does not set.").one_of(&["source", "target"]),
     key("refresh.topics.enabled", Boolean, "true", "Whether to look for new topics and partitions."),
     seconds("refresh.topics.interval.seconds", "10"),
@@ -104,6 +104,6 @@ pub fn is_own(key: &str) -> bool {
 }
 
 /// Returns whether a key is an address or security setting, which every client type accepts.
-pub fn is_of_connection(key: &str) -> bool {
+pub fn is_connection_key(key: &str) -> bool {
     ["bootstrap.servers", "security.protocol"].contains(&key) || key.starts_with("sasl.") || key.starts_with("ssl.")
 }

@@ -38,7 +38,7 @@ pub fn plugins() -> Vec<Plugin> {
 pub fn fuzz(bytes: &[u8]) {
     let mut table = runs::Runs::default();
     for run in formats::read_runs(bytes).unwrap_or_default() {
-        table.add(run, runs::FEWEST_RUNS);
+        table.add(run, runs::MIN_RUNS);
         table.translate(run.from / 2);
     }
     let (key, value) = bytes.split_at(bytes.len() / 2);

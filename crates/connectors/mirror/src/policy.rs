@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_tells_the_clusters_that_a_topic_has_passed() {
+    fn a_topic_name_reveals_its_upstream_clusters() {
         let default = policy(false, ".");
         assert_eq!(default.remote_topic("A", "B.orders"), "A.B.orders");
         assert!(default.has_passed("B.orders", "B") && default.has_passed("C.B.orders", "B") && default.has_passed("eu.1.orders", "eu.1"));
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_policy_of_aws_keeps_the_names_that_only_end_like_heartbeats() {
+    fn aws_policy_keeps_names_that_merely_end_in_heartbeats() {
         let properties = [("source.cluster.alias", "A"), ("replication.policy.class", AWS_POLICY)];
         let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let aws = Policy::new(&crate::keys::definition().parse(&properties.into()).unwrap());

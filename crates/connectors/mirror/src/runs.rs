@@ -4,7 +4,7 @@
 //! pair before it. A run covers all records that follow each other on both sides.
 
 /// The lower bound of the per-partition run limit.
-pub(crate) const FEWEST_RUNS: usize = 64;
+pub(crate) const MIN_RUNS: usize = 64;
 
 /// Records that have consecutive offsets in the source and in the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,19 +18,19 @@ pub(crate) struct Run {
 
 /// A source offset, and a target offset from which a consumer misses none of its later records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Pair {
+pub(crate) struct OffsetPair {
     pub(crate) upstream: i64,
     pub(crate) downstream: i64,
 }
 
 impl Run {
-    pub(crate) fn end(&self) -> Pair {
-        Pair { upstream: self.upstream + self.count, downstream: self.downstream + self.count }
+    pub(crate) fn end(&self) -> OffsetPair {
+        OffsetPair { upstream: self.upstream + self.count, downstream: self.downstream + self.count }
     }
 
     /// Merges `next` into this run if it is contiguous, and returns whether it was.
     pub(crate) fn extend(&mut self, next: &Run) -> bool {
-        let continues = self.end() == Pair { upstream: next.upstream, downstream: next.downstream };
+        let continues = self.end() == OffsetPair { upstream: next.upstream, downstream: next.downstream };
         self.count += if continues { next.count } else { 0 };
         continues
     }
@@ -42,7 +42,7 @@ pub(crate) enum Translation {
     /// No run covers the offset.
     Between {
         /// The end of the preceding run.
-        before: Option<Pair>,
+        before: Option<OffsetPair>,
         /// The target offset at which the following run starts.
         after: Option<i64>,
     },
@@ -72,7 +72,7 @@ impl Runs {
 
     /// Forgets every second run of the older half. A group there falls back to the run before.
     pub(crate) fn limit(&mut self, limit: usize) {
-        while self.0.len() > limit.max(FEWEST_RUNS) {
+        while self.0.len() > limit.max(MIN_RUNS) {
             let (half, mut index) = (self.0.len() / 2, 0..);
             self.0.retain(|_| index.next().is_some_and(|index| index >= half || index % 2 == 0));
             self.0.shrink_to(limit + 1);
@@ -184,8 +184,8 @@ mod tests {
 
         #[test]
         fn a_group_never_misses_a_record(gaps in gaps(), steps in prop::collection::vec(any_step(), 0..50)) {
-            let mut model = Model::run(&gaps, &steps, FEWEST_RUNS);
-            prop_assert!(model.runs.0.len() <= FEWEST_RUNS);
+            let mut model = Model::run(&gaps, &steps, MIN_RUNS);
+            prop_assert!(model.runs.0.len() <= MIN_RUNS);
             model.copy(gaps.len());
             for offset in 0..model.end() {
                 let Some(downstream) = model.translated(offset) else { continue };
@@ -197,7 +197,7 @@ mod tests {
         }
 
         #[test]
-        fn a_group_goes_on_with_the_last_copy_of_its_next_record(gaps in gaps(), mut steps in prop::collection::vec(noted(), 0..50)) {
+        fn a_group_resumes_at_the_latest_copy_of_its_next_record(gaps in gaps(), mut steps in prop::collection::vec(noted(), 0..50)) {
             steps.push(Step::Copy(gaps.len()));
             let model = Model::run(&gaps, &steps, usize::MAX);
             for offset in 0..model.end() {

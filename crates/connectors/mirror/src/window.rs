@@ -11,7 +11,7 @@ const SAMPLE: Duration = Duration::from_secs(30);
 
 /// A summary of some numbers. All but `count` and `sum` mean nothing while `count` is 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Spread {
+pub(crate) struct Stats {
     count: u64,
     sum: f64,
     min: f64,
@@ -19,12 +19,12 @@ pub(crate) struct Spread {
     last: f64,
 }
 
-impl Spread {
-    pub(crate) fn of(value: f64) -> Spread {
-        Spread { count: 1, sum: value, min: value, max: value, last: value }
+impl Stats {
+    pub(crate) fn of(value: f64) -> Stats {
+        Stats { count: 1, sum: value, min: value, max: value, last: value }
     }
 
-    pub(crate) fn merge(&mut self, later: &Spread) {
+    pub(crate) fn merge(&mut self, later: &Stats) {
         if self.count == 0 {
             *self = *later;
         } else if later.count > 0 {
@@ -39,23 +39,23 @@ impl Spread {
     }
 
     /// Turns timestamps into their ages.
-    pub(crate) fn ages(&self, now_ms: i64) -> Spread {
+    pub(crate) fn ages(&self, now_ms: i64) -> Stats {
         let now = now_ms as f64;
         let sum = now * self.count as f64 - self.sum;
-        Spread { count: self.count, sum, min: now - self.max, max: now - self.min, last: now - self.last }
+        Stats { count: self.count, sum, min: now - self.max, max: now - self.min, last: now - self.last }
     }
 }
 
 #[derive(Default)]
 pub(crate) struct Window {
     /// The older sample first, each with its start time.
-    samples: [Option<(Instant, Spread)>; 2],
+    samples: [Option<(Instant, Stats)>; 2],
     /// All values since the start.
-    total: Spread,
+    total: Stats,
 }
 
 impl Window {
-    pub(crate) fn add(&mut self, values: &Spread, now: Instant) {
+    pub(crate) fn add(&mut self, values: &Stats, now: Instant) {
         self.total.merge(values);
         match &mut self.samples[1] {
             Some((began, sample)) if now - *began < SAMPLE => sample.merge(values),
@@ -64,8 +64,8 @@ impl Window {
     }
 
     /// Returns the values of the samples that have not expired, and the time that they cover.
-    fn recent(&self, now: Instant) -> (Spread, Duration) {
-        let (mut recent, mut covered) = (Spread::default(), SAMPLE);
+    fn recent(&self, now: Instant) -> (Stats, Duration) {
+        let (mut recent, mut covered) = (Stats::default(), SAMPLE);
         for (began, sample) in self.samples.iter().flatten().filter(|(began, _)| now - *began < 2 * SAMPLE) {
             recent.merge(sample);
             covered = covered.max(now - *began);
@@ -110,12 +110,12 @@ mod tests {
 
     #[test]
     fn old_values_leave_the_window_and_the_last_one_stays() {
-        let (mut window, start, mut timestamps) = (Window::default(), Instant::now(), Spread::default());
+        let (mut window, start, mut timestamps) = (Window::default(), Instant::now(), Stats::default());
         let after = |seconds| start + Duration::from_secs(seconds);
         assert_eq!(read(&window, start), "x_count=0 x_rate=0");
-        [100.0, 700.0].into_iter().for_each(|timestamp| timestamps.merge(&Spread::of(timestamp)));
+        [100.0, 700.0].into_iter().for_each(|timestamp| timestamps.merge(&Stats::of(timestamp)));
         window.add(&timestamps.ages(1000), start);
-        window.add(&Spread::of(600.0), after(40));
+        window.add(&Stats::of(600.0), after(40));
         assert_eq!(read(&window, after(50)), "x=600 x_max=900 x_min=300 x_avg=600 x_count=1800 x_rate=36");
         assert_eq!(read(&window, after(65)), "x=600 x_max=600 x_min=600 x_avg=600 x_count=1800 x_rate=20");
         assert_eq!(read(&window, after(100)), "x=600 x_count=1800 x_rate=0");

@@ -11,7 +11,7 @@ use ottla_connect_api::{Config, ConfigKey, ConfigProblem, ConfigType, ConnectErr
 pub(crate) const URI: &str = "connection.uri";
 const TIMEOUT: &str = "connection.timeout.ms";
 /// How long a call without a timeout may take before the server is pinged.
-const PATIENCE: Duration = Duration::from_secs(20);
+const PING_AFTER: Duration = Duration::from_secs(20);
 
 pub(crate) const KEYS: [ConfigKey; 2] = [
     ConfigKey::new(URI, ConfigType::Password, "The servers, the login and TLS.").default("mongodb://localhost:27017"),
@@ -75,18 +75,18 @@ impl Connection {
         tokio::select! {
             biased;
             answer = call.into_future() => Ok(answer),
-            error = self.silence() => Err(error),
+            error = self.until_unresponsive() => Err(error),
         }
     }
 
     /// Completes when the server stops responding to pings.
-    async fn silence(&self) -> ConnectError {
+    async fn until_unresponsive(&self) -> ConnectError {
         loop {
-            tokio::time::sleep(PATIENCE).await;
-            match tokio::time::timeout(PATIENCE, self.client.database("admin").run_command(doc! {"ping": 1})).await {
+            tokio::time::sleep(PING_AFTER).await;
+            match tokio::time::timeout(PING_AFTER, self.client.database("admin").run_command(doc! {"ping": 1})).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return self.failure(&error),
-                Err(_) => return ConnectError::failed(format!("MongoDB has not answered a ping within {} seconds", PATIENCE.as_secs())),
+                Err(_) => return ConnectError::failed(format!("MongoDB has not answered a ping within {} seconds", PING_AFTER.as_secs())),
             }
         }
     }

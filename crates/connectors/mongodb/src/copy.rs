@@ -10,11 +10,11 @@ use ottla_connect_api::Result;
 
 use crate::connection::Connection;
 use crate::scope::Namespace;
-use crate::stream::Read;
+use crate::stream::SizedDocument;
 
 pub(crate) struct Copied {
     pub(crate) namespace: Arc<Namespace>,
-    pub(crate) read: Read,
+    pub(crate) read: SizedDocument,
     /// Whether this is the snapshot's last document.
     pub(crate) is_last: bool,
 }
@@ -28,7 +28,7 @@ pub(crate) struct Copy {
     waiting: std::vec::IntoIter<(Namespace, Vec<Document>)>,
     cursor: Option<(Arc<Namespace>, SessionCursor<Document>)>,
     /// One document of lookahead, to detect the last one.
-    ahead: Option<(Arc<Namespace>, Read)>,
+    ahead: Option<(Arc<Namespace>, SizedDocument)>,
 }
 
 impl Copy {
@@ -58,11 +58,11 @@ impl Copy {
         Ok(Some(Copied { namespace, read, is_last: self.ahead.is_none() }))
     }
 
-    async fn read(&mut self) -> Result<Option<(Arc<Namespace>, Read)>> {
+    async fn read(&mut self) -> Result<Option<(Arc<Namespace>, SizedDocument)>> {
         loop {
             if let Some((namespace, cursor)) = &mut self.cursor {
                 if self.connection.call(cursor.advance(&mut self.session)).await.map_err(|error| error.context(&namespace))? {
-                    return Ok(Some((namespace.clone(), Read::of(cursor.current()).map_err(|error| error.context(&namespace))?)));
+                    return Ok(Some((namespace.clone(), SizedDocument::of(cursor.current()).map_err(|error| error.context(&namespace))?)));
                 }
                 self.cursor = None;
             }

@@ -213,14 +213,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_without_a_schema_keeps_the_types_that_have_two_keys() {
+    fn schemaless_json_keeps_two_key_type_wrappers() {
         let binary = Value::Map(vec![("$binary".into(), "AP8=".into()), ("$type".into(), "80".into())]);
         let expected = doc! {"b": Binary { subtype: BinarySubtype::UserDefined(0x80), bytes: vec![0, 255] }};
         assert_eq!(document(&Value::Map(vec![("b".into(), binary)])), Ok(expected));
     }
 
     #[test]
-    fn words_count_only_outside_strings() {
+    fn bare_words_inside_strings_are_ignored() {
         assert_eq!(parse(r#"{"a": -Infinity, "b": "\"NaN"}"#), Ok(doc! {"a": f64::NEG_INFINITY, "b": "\"NaN"}.into()));
         assert!(has_long_integer(r#"{"ä": [-9223372036854775809]}"#));
         assert!(!has_long_integer(r#"["\\", "123456789012345678901", 1.23456789012345678901, -9223372036854775808]"#));

@@ -47,7 +47,7 @@ pub(crate) struct Formatter {
 }
 
 /// Formatted JSON, and whether a subdocument in it looks like an Extended JSON type wrapper.
-pub(crate) struct Written {
+pub(crate) struct FormattedJson {
     pub(crate) text: String,
     pub(crate) is_ambiguous: bool,
 }
@@ -66,10 +66,10 @@ impl Formatter {
         all.into_iter().find(|formatter| formatter.0 == name).map(|formatter| formatter.1)
     }
 
-    pub(crate) fn write(self, document: &Document) -> Written {
+    pub(crate) fn write(self, document: &Document) -> FormattedJson {
         let mut writer = Writer::new(self);
         writer.document(document);
-        Written { text: writer.out, is_ambiguous: writer.is_ambiguous && self.mode != Mode::Simplified }
+        FormattedJson { text: writer.out, is_ambiguous: writer.is_ambiguous && self.mode != Mode::Simplified }
     }
 
     pub(crate) fn text(self, document: &Document) -> String {
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn debezium_has_a_form_for_documents_keys_updates_and_payloads() {
+    fn formats_documents_keys_updates_and_payloads_like_debezium() {
         let uuid = Binary { subtype: BinarySubtype::Uuid, bytes: vec![1] };
         let document = doc! {"l": 2_i64, "t": DateTime::from_millis(1500), "a": [uuid, {}], "s": "ä\u{301}😀\u{7f}\n"};
         let text = r#""ä\u0301\ud83d\ude00\u007f\n""#;
@@ -336,7 +336,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_forms_that_keep_types_are_read_back(value in values()) {
+        fn type_preserving_formats_round_trip(value in values()) {
             for formatter in [Formatter::DEFAULT, Formatter::EXTENDED, Formatter::DEBEZIUM_PAYLOAD] {
                 prop_assert_eq!(parse(&formatter.value_text(&value)), Ok(value.clone()));
             }

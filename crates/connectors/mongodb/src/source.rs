@@ -226,8 +226,8 @@ fn request(config: &Config) -> Result<Request> {
         pipeline: stages(config.string("pipeline"))?,
         // A fragment's document would otherwise get the resume token for its key.
         joins_fragments: config.boolean(ONLY_DOCUMENTS),
-        cure_for_lost_history: "stop the connector, reset its offsets, and use startup.mode=copy_existing",
-        cure_for_large_event: r#"end pipeline with the stage {"$changeStreamSplitLargeEvent": {}}"#,
+        lost_history_advice: "stop the connector, reset its offsets, and use startup.mode=copy_existing",
+        large_event_advice: r#"end pipeline with the stage {"$changeStreamSplitLargeEvent": {}}"#,
     })
 }
 
@@ -286,9 +286,9 @@ impl Records {
             return Ok(None);
         }
         if event.get_null("fullDocument").is_ok() && !is_deletion(event) {
-            let cure =
+            let suggested_fix =
                 format!("enable changeStreamPreAndPostImages, and set change.stream.full.document=required without {ONLY_DOCUMENTS}");
-            self.losses.gone_before_lookup(&self.table(event), event, &cure);
+            self.losses.gone_before_lookup(&self.table(event), event, &suggested_fix);
         }
         let value = match (self.config.boolean(ONLY_DOCUMENTS), event.get_document("fullDocument")) {
             (false, _) => self.data(event, "output.format.value", event)?,

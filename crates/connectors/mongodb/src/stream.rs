@@ -22,15 +22,15 @@ const BSON_OBJECT_TOO_LARGE: i32 = 10334;
 type Cursor = ChangeStream<RawDocumentBuf>;
 
 /// A document or an event, and its size as BSON.
-pub(crate) struct Read {
+pub(crate) struct SizedDocument {
     pub(crate) document: Document,
     pub(crate) bytes: usize,
 }
 
-impl Read {
-    pub(crate) fn of(raw: &RawDocument) -> Result<Read> {
+impl SizedDocument {
+    pub(crate) fn of(raw: &RawDocument) -> Result<SizedDocument> {
         let unreadable = |error| ConnectError::failed(format!("MongoDB has sent a document that is not valid BSON: {error}"));
-        Ok(Read { document: Document::try_from(raw).map_err(unreadable)?, bytes: raw.as_bytes().len() })
+        Ok(SizedDocument { document: Document::try_from(raw).map_err(unreadable)?, bytes: raw.as_bytes().len() })
     }
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn time_of(token: &Document) -> Option<Timestamp> {
     Some(Timestamp { time: number(0)?, increment: number(8)? })
 }
 
-fn place_of(token: Option<&Document>) -> Option<&str> {
+fn position_of(token: Option<&Document>) -> Option<&str> {
     token?.get_str("_data").ok()
 }
 
@@ -63,8 +63,8 @@ pub(crate) struct Request {
     /// Whether the fragments of a large event become one event again.
     pub(crate) joins_fragments: bool,
     /// The advice to show when the resume token is no longer in the oplog.
-    pub(crate) cure_for_lost_history: &'static str,
-    pub(crate) cure_for_large_event: &'static str,
+    pub(crate) lost_history_advice: &'static str,
+    pub(crate) large_event_advice: &'static str,
 }
 
 pub(crate) struct Stream {
@@ -78,7 +78,7 @@ pub(crate) struct Stream {
     resumes_by_time: bool,
     cursor: Option<Cursor>,
     /// The fragments so far of a large event.
-    partial: Option<Read>,
+    partial: Option<SizedDocument>,
 }
 
 impl Stream {
@@ -124,14 +124,14 @@ impl Stream {
             }
             match self.aggregate(options, self.request.pipeline.clone()).await? {
                 Ok(cursor) => return Ok(cursor),
-                Err(error) => self.survive(error).await?,
+                Err(error) => self.try_recover(error).await?,
             }
         }
     }
 
     /// Passes an error on, unless a changed pipeline merely hides the token's event. MongoDB reports
     /// that like a token that it has never had, and only a stream without a filter tells them apart.
-    async fn survive(&mut self, error: Error) -> Result<()> {
+    async fn try_recover(&mut self, error: Error) -> Result<()> {
         if let Some(token) = self.token.clone().filter(|token| lacks_token(&error) && !self.resumes_by_time && time_of(token).is_some()) {
             let mut options = ChangeStreamOptions::default();
             (options.start_after, options.max_await_time) = (Some(resume_token(&token)?), Some(WAIT));
@@ -159,7 +159,7 @@ impl Stream {
     }
 
     /// Returns the next event, or `None` if there is none now.
-    pub(crate) async fn next(&mut self) -> Result<Option<Read>> {
+    pub(crate) async fn next(&mut self) -> Result<Option<SizedDocument>> {
         // The server ends a stream whose collection is dropped or renamed.
         let mut cursor = match self.cursor.take() {
             Some(cursor) => cursor,
@@ -170,14 +170,14 @@ impl Stream {
         };
         let answer = self.connection.answer(cursor.next_if_any()).await?;
         let read = match answer {
-            Ok(raw) => raw.map(|raw| Read::of(&raw)).transpose()?,
-            Err(error) => return self.survive(error).await.map(|()| None),
+            Ok(raw) => raw.map(|raw| SizedDocument::of(&raw)).transpose()?,
+            Err(error) => return self.try_recover(error).await.map(|()| None),
         };
         let own = read.as_ref().and_then(|read| read.document.get_document("_id").ok().cloned());
         let token = own.or_else(|| serialize_to_document(&cursor.resume_token()?).ok());
         self.cursor = (read.is_some() || cursor.is_alive()).then_some(cursor);
         // Tokens sort as their events do, and the events of a transaction share their time.
-        if self.resumes_by_time && place_of(token.as_ref()) <= place_of(self.token.as_ref()) {
+        if self.resumes_by_time && position_of(token.as_ref()) <= position_of(self.token.as_ref()) {
             return Ok(None);
         }
         self.resumes_by_time = false;
@@ -190,12 +190,12 @@ impl Stream {
     }
 
     /// Returns the whole event, unless more fragments follow.
-    fn joined(&mut self, mut read: Read) -> Option<Read> {
+    fn joined(&mut self, mut read: SizedDocument) -> Option<SizedDocument> {
         let Some(split) = read.document.get_document("splitEvent").ok().filter(|_| self.request.joins_fragments) else { return Some(read) };
         let is_last = split.get("fragment") == split.get("of");
         if let Some(mut earlier) = self.partial.take() {
             earlier.document.extend(read.document);
-            read = Read { document: earlier.document, bytes: earlier.bytes + read.bytes };
+            read = SizedDocument { document: earlier.document, bytes: earlier.bytes + read.bytes };
         }
         if is_last {
             return Some(read);
@@ -207,16 +207,16 @@ impl Stream {
     fn failure(&mut self, error: &Error) -> ConnectError {
         let ErrorKind::Command(refusal) = &*error.kind else { return self.connection.failure(error) };
         self.has_lost_history = lacks_token(error) || refusal.code == CHANGE_STREAM_HISTORY_LOST;
-        let Request { cure_for_lost_history, cure_for_large_event, .. } = &self.request;
+        let Request { lost_history_advice, large_event_advice, .. } = &self.request;
         match refusal.code {
             _ if lacks_token(error) => ConnectError::failed(format!(
-                "the change stream lacks the event of the stored offset, as after a restore or in a narrower scope; {cure_for_lost_history}"
+                "the change stream lacks the event of the stored offset, as after a restore or in a narrower scope; {lost_history_advice}"
             )),
             CHANGE_STREAM_HISTORY_LOST => ConnectError::failed(format!(
-                "MongoDB's oplog no longer has the changes after the stored offset, so they cannot be read; {cure_for_lost_history}"
+                "MongoDB's oplog no longer has the changes after the stored offset, so they cannot be read; {lost_history_advice}"
             )),
             BSON_OBJECT_TOO_LARGE => {
-                ConnectError::failed(format!("a change event is above MongoDB's limit of 16 MB; {cure_for_large_event}"))
+                ConnectError::failed(format!("a change event is above MongoDB's limit of 16 MB; {large_event_advice}"))
             }
             _ => self.connection.failure(error),
         }

@@ -80,7 +80,7 @@ pub(crate) enum Change {
 
 impl Change {
     pub(crate) fn in_collection(self, table: &str) -> Discrepancy {
-        let new = |kind, problem: &str, cure: &str| Discrepancy::new(kind, table, problem, cure);
+        let new = |kind, problem: &str, suggested_fix: &str| Discrepancy::new(kind, table, problem, suggested_fix);
         match self {
             Change::RoundedInteger => new("rounded-integer", "an integer above 64 bits has become a double", "write it as $numberDecimal"),
             Change::ReplacedId => {
@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_schema_that_cannot_suit_the_sink_does_not_make_a_bad_record() {
+    fn an_unsuitable_schema_is_not_a_data_error() {
         let kind = |data: Data| document_of(&data).unwrap_err().kind();
         assert_eq!(kind(Data::new(Schema::shared(Type::Int32, true), 7)), ErrorKind::Failed);
         assert_eq!(kind(Data::new(Schema::shared(Type::String, true), "{")), ErrorKind::Data);

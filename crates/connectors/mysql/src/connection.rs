@@ -217,13 +217,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_faults_of_a_row_may_be_skipped() {
+    fn only_row_errors_are_skippable() {
         let kind = |code| classify(&Error::Server(ServerError { code, message: String::new(), state: String::new() })).kind();
         assert_eq!([1045, 1213, 1406, 1146].map(kind), [ErrorKind::Config, ErrorKind::Retriable, ErrorKind::Data, ErrorKind::Failed]);
     }
 
     #[test]
-    fn a_name_cannot_leave_its_quotes() {
+    fn quoted_names_cannot_inject_sql() {
         assert_eq!(quote("a`; DROP TABLE b"), "`a``; DROP TABLE b`");
     }
 }

@@ -46,7 +46,7 @@ pub(crate) fn of(record: &Record, layout: &Layout) -> Result<Vec<Cmd>> {
     let mut commands = match layout.kind {
         Kind::String => {
             if matches!(data.value, Value::Array(_) | Value::Map(_) | Value::Struct(_)) {
-                return Err(misshapen(data, "the value must be a string or bytes; use StringConverter or ByteArrayConverter"));
+                return Err(shape_error(data, "the value must be a string or bytes; use StringConverter or ByteArrayConverter"));
             }
             let mut command = on_key("SET", &[&bytes(&data.value)]);
             command.arg(ttl.as_deref().map(|seconds| ("EX", seconds)));
@@ -72,7 +72,7 @@ pub(crate) fn of(record: &Record, layout: &Layout) -> Result<Vec<Cmd>> {
 }
 
 /// With a schema, later records would fail too, so the error must not be skippable.
-fn misshapen(data: &Data, message: &str) -> ConnectError {
+fn shape_error(data: &Data, message: &str) -> ConnectError {
     if data.schema.is_some() { ConnectError::failed(message) } else { ConnectError::data(message) }
 }
 
@@ -100,7 +100,7 @@ fn fields(data: &Data) -> Result<Vec<Pair<'_>>> {
             Ok(pairs.map(|(field, value)| (field.name.as_bytes().into(), value)).collect())
         }
         Value::Map(pairs) => Ok(pairs.iter().map(|(name, value)| (bytes(name), value)).collect()),
-        _ => Err(misshapen(data, "the value has no fields; check value.converter, or set redis.type=STRING")),
+        _ => Err(shape_error(data, "the value has no fields; check value.converter, or set redis.type=STRING")),
     }
 }
 
@@ -123,9 +123,9 @@ fn json(data: &Data) -> Result<Cow<'_, [u8]>> {
 fn score(data: &Data) -> Result<f64> {
     let score = str::from_utf8(&bytes(&data.value)).ok().and_then(|text| text.parse::<f64>().ok());
     score.filter(|score| !score.is_nan()).ok_or_else(|| match data.value {
-        Value::Array(_) | Value::Map(_) | Value::Struct(_) => misshapen(data, "the value must be a number; extract one with ExtractField"),
-        Value::Date(_) | Value::Time(_) | Value::Timestamp(_) => misshapen(data, "the value must be a number; use TimestampConverter"),
-        Value::Boolean(_) => misshapen(data, "the value must be a number"),
+        Value::Array(_) | Value::Map(_) | Value::Struct(_) => shape_error(data, "the value must be a number; extract one with ExtractField"),
+        Value::Date(_) | Value::Time(_) | Value::Timestamp(_) => shape_error(data, "the value must be a number; use TimestampConverter"),
+        Value::Boolean(_) => shape_error(data, "the value must be a number"),
         _ => ConnectError::data("the value is not a number, so it cannot be a score"),
     })
 }
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schema_whose_values_are_never_scores_does_not_make_bad_records() {
+    fn a_non_numeric_score_schema_is_not_a_data_error() {
         use ottla_connect_api::{ErrorKind, Schema, SchemaRef};
         let time = Data::new(SchemaRef::from(Schema::timestamp()), Value::Timestamp(1));
         assert_eq!([time, Data::schemaless(true)].map(|data| score(&data).unwrap_err().kind()), [ErrorKind::Failed, ErrorKind::Data]);

@@ -102,7 +102,7 @@ pub(crate) struct Tls {
 
 impl Tls {
     /// Replaces the names of Kafka's properties in a message.
-    pub(crate) fn in_own_words(&self, message: &str) -> String {
+    pub(crate) fn with_redis_keys(&self, message: &str) -> String {
         let message = message.replace("ssl.truststore.location", self.keys[0].0);
         self.keys.iter().fold(message, |message, (own, kafka)| message.replace(kafka, own))
     }
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uri_has_the_login_and_the_database() {
+    fn parses_credentials_and_database_from_a_uri() {
         assert_eq!(read("redis.uri", "rediss://app:p%40ss@cache:1/2").unwrap(), r#"cache:1/2 Some("app") Some("p@ss") true"#);
         assert_eq!(read("redis.uri", "redis://secret@cache").unwrap(), r#"cache:6379/0 None Some("secret") false"#);
         assert!(!read("redis.uri", "redis://app:secret/x@cache").unwrap_err().contains("secret"));

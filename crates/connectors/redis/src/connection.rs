@@ -41,7 +41,7 @@ impl Connection {
         }
         for reply in connection.send(&login).await? {
             if let Value::ServerError(error) = reply {
-                return Err(refusal(&error));
+                return Err(server_error(&error));
             }
         }
         Ok(connection)
@@ -66,7 +66,7 @@ impl Connection {
         wait.cmd("WAIT").arg(wanted).arg(limit.as_millis().to_string());
         match self.send_within(&wait, self.limit + limit).await?.first() {
             Some(Value::Int(count)) if usize::try_from(*count).is_ok_and(|count| count >= wanted) => Ok(()),
-            Some(Value::ServerError(error)) => Err(refusal(error)),
+            Some(Value::ServerError(error)) => Err(server_error(error)),
             _ => Err(ConnectError::retriable("fewer replicas than redis.wait.replicas have answered in time")),
         }
     }
@@ -87,11 +87,11 @@ async fn connect(server: &Server) -> Result<Transport> {
     let Some(options) = &server.tls else { return Ok(Transport::Plain(socket)) };
     let settings = options.settings.clone();
     let tls = tokio::task::spawn_blocking(move || ClientTls::new(&settings)).await.map_err(ConnectError::failed)?;
-    let tls = tls.map_err(|error| ConnectError::config(options.in_own_words(&error.0)))?;
+    let tls = tls.map_err(|error| ConnectError::config(options.with_redis_keys(&error.0)))?;
     match TlsStream::connect(socket, &server.host, &tls).await {
         Ok(stream) => Ok(Transport::Tls(stream)),
         Err(error) => match tls_error(&error) {
-            Some(cause) => Err(ConnectError::config(options.in_own_words(&tls.explain(cause)))),
+            Some(cause) => Err(ConnectError::config(options.with_redis_keys(&tls.explain(cause)))),
             None => Err(unreachable(error)),
         },
     }
@@ -101,7 +101,7 @@ fn silent(limit: Duration) -> ConnectError {
     ConnectError::retriable(format!("it has not answered within {} ms", limit.as_millis()))
 }
 
-pub(crate) fn refusal(error: &ServerError) -> ConnectError {
+pub(crate) fn server_error(error: &ServerError) -> ConnectError {
     // After these words the server repeats the arguments, which may be a password.
     let details = error.details().unwrap_or_default().split(", with args").next().unwrap_or_default();
     let message = format!("{} {}", error.code(), details.trim_end_matches('.'));

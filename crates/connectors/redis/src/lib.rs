@@ -21,7 +21,7 @@ use ottla_connect_api::{
 use redis::{Pipeline, Value};
 
 use crate::config::{Layout, Server};
-use crate::connection::{Connection, refusal};
+use crate::connection::{Connection, server_error};
 
 pub fn plugins() -> Vec<Plugin> {
     vec![
@@ -83,7 +83,7 @@ impl Task {
 
     /// Returns the keys of another type that would get a time to live. Redis refuses to write to
     /// such a key, but it would let the key expire. A user without the right to `TYPE` finds none.
-    async fn foreign_keys(&self, connection: &mut Connection, records: &[SinkRecord]) -> Result<HashSet<Vec<u8>>> {
+    async fn wrong_type_keys(&self, connection: &mut Connection, records: &[SinkRecord]) -> Result<HashSet<Vec<u8>>> {
         let expiring = records.iter().filter(|sunk| commands::expires(&sunk.record, &self.layout));
         let keys = expiring.map(|sunk| commands::key(&sunk.record, &self.layout)).collect::<Result<BTreeSet<_>>>()?;
         if keys.is_empty() {
@@ -133,7 +133,7 @@ impl Task {
                 connection
             }
         };
-        let foreign = self.foreign_keys(&mut connection, records).await;
+        let foreign = self.wrong_type_keys(&mut connection, records).await;
         // A bad record leaves the connection usable for the worker's bisection.
         let (pipeline, owners) = match foreign.and_then(|foreign| self.pipeline(records, foreign)) {
             Ok(both) => both,
@@ -157,11 +157,11 @@ impl Task {
                 return Err(match owners.get(at).filter(|_| is_own_key).map(|index| &records[*index].origin) {
                     Some(origin) => ConnectError::failed(format!(
                         "{}, for the record at offset {} of {}; delete that key, or check redis.type and redis.keyspace",
-                        refusal(error),
+                        server_error(error),
                         origin.offset,
                         origin.partition
                     )),
-                    None => refusal(error),
+                    None => server_error(error),
                 });
             }
             connection.wait_for_replicas(&self.server).await?;

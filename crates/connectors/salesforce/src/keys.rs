@@ -2,7 +2,7 @@
 
 use jiff::civil::Date;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey};
-use ottla_connector_kit::keys::{Checked, choice, flag, lacking, number, problem, secret, text, with_confluent_keys};
+use ottla_connector_kit::keys::{Checked, choice, flag, default_only, number, problem, secret, text, with_confluent_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls_keys;
 use ottla_wire::common::topic_name;
@@ -40,7 +40,7 @@ const KEYS: &[ConfigKey] = &[
     flag("tombstones.on.delete", "false", "Whether a record without a value follows that of a deleted row."),
     number("connection.timeout", "150000", 1, "The time limit of a request, in milliseconds."),
     number("request.max.retries.time.ms", "900000", 0, "How long a request is repeated while Salesforce is away."),
-    lacking("curl.logging", "false", "requests are not logged, because they hold secrets"),
+    default_only("curl.logging", "false", "requests are not logged, because they hold secrets"),
 ];
 
 pub(crate) const PROXY: ProxyKeys =

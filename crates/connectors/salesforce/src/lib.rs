@@ -16,7 +16,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Plugin, Result};
 use ottla_connect_api::{SourceBatch, SourceConnector, SourceTask};
-use ottla_connector_kit::keys::refusal;
+use ottla_connector_kit::keys::config_error;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -42,7 +42,7 @@ impl Connector for SalesforceSource {
 #[async_trait]
 impl SourceConnector for SalesforceSource {
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>> {
-        let reader = Reader::start(config, Session::new(config).map_err(refusal)?, context, &offsets).await?;
+        let reader = Reader::start(config, Session::new(config).map_err(config_error)?, context, &offsets).await?;
         let (sender, batches) = mpsc::channel(1);
         let mut running = JoinSet::new();
         running.spawn(reader.run(sender));

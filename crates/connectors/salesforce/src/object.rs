@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_leaves_out_the_second_that_has_not_ended() {
+    fn a_query_excludes_the_current_second() {
         let (query, _) = object(&[]).unwrap().query(None, Timestamp::from_millisecond(1400).unwrap(), 1);
         assert!(query.contains("SystemModstamp < 1970-01-01T00:00:01.000Z"), "{query}");
     }

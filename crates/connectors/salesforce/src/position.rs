@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_offset_is_read_back_and_cannot_change_a_query() {
+    fn offsets_round_trip_and_cannot_inject_soql() {
         let read = |offset: serde_json::Value| Position::of_offset(offset.as_object().unwrap());
         let position = read(json!({"time": "2026-01-31T12:00:00.000+0100", "id": "001A"})).unwrap();
         assert_eq!(position.condition("T"), "T >= 2026-01-31T11:00:00.000Z AND (T > 2026-01-31T11:00:00.000Z OR Id > '001A')");

@@ -19,14 +19,14 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::keys;
 use crate::object::Object;
 use crate::position::{self, Position};
-use crate::session::{Session, error_code, refusal};
+use crate::session::{Session, error_code, response_error};
 
 /// The maximum number of rows in a Salesforce response.
 const MAX_ROWS: usize = 2000;
 const MAX_EMPTY_RESPONSES: usize = 100;
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 /// How long a request may take before the status shows a warning.
-const SILENCE: Duration = Duration::from_secs(10);
+const WARN_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct Reader {
     session: Session,
@@ -44,7 +44,7 @@ impl Reader {
         let since = config.optional("salesforce.since").and_then(|day| day.parse::<Date>().ok()?.to_zoned(TimeZone::UTC).ok());
         let stored = offsets.get(&position::partition(config.string("salesforce.object"))).map(Position::of_offset).transpose()?;
         let position = stored.or(since.map(|day| Position { time: day.timestamp(), id: None }));
-        let topic = keys::topic(config).map_err(ottla_connector_kit::keys::refusal)?.into();
+        let topic = keys::topic(config).map_err(ottla_connector_kit::keys::config_error)?.into();
         let mut reader = Reader { session, config: config.clone(), context, topic, object: None, position };
         let reply = reader.get_once(&reader.describe_path()).await?;
         if !is_at_limit(&reply) {
@@ -75,7 +75,7 @@ impl Reader {
     /// Returns whether the object has changed.
     fn take_description(&mut self, reply: &Reply) -> Result<bool> {
         if !reply.status.is_success() {
-            return Err(refusal(reply));
+            return Err(response_error(reply));
         }
         let new = Object::new(self.config.string("salesforce.object"), &reply.json())?;
         // Reuse the old schema, because converters cache by schema pointer.
@@ -92,10 +92,10 @@ impl Reader {
 
     async fn get_once(&mut self, path: &str) -> Result<Reply> {
         let mut request = std::pin::pin!(self.session.get(path));
-        if let Ok(reply) = timeout(SILENCE, &mut request).await {
+        if let Ok(reply) = timeout(WARN_AFTER, &mut request).await {
             return reply;
         }
-        let (silence, limit) = (SILENCE.as_millis(), self.config.millis("connection.timeout").as_millis());
+        let (silence, limit) = (WARN_AFTER.as_millis(), self.config.millis("connection.timeout").as_millis());
         self.context.warn(&format!("Salesforce has not answered for {silence} ms; waiting up to connection.timeout, {limit} ms"));
         request.await
     }
@@ -104,7 +104,7 @@ impl Reader {
     async fn get(&mut self, path: &str) -> Result<Reply> {
         let (backoff, percent) =
             (self.config.millis("salesforce.api.limit.backoff.ms"), self.config.count("salesforce.api.usage.max.percent"));
-        let (mut retries, mut failing_since) = (Retries::new(usize::MAX, FIRST_PAUSE), None);
+        let (mut retries, mut failing_since) = (Retries::new(usize::MAX, INITIAL_BACKOFF), None);
         loop {
             if let Some((used, limit)) = self.session.usage.filter(|(used, limit)| *used as f64 * 100.0 > *limit as f64 * percent as f64) {
                 let pause = backoff.as_millis();
@@ -119,7 +119,7 @@ impl Reader {
                     sleep(backoff).await;
                     continue;
                 }
-                Ok(reply) if !reply.status.is_success() && refusal(&reply).kind() == ErrorKind::Retriable => refusal(&reply),
+                Ok(reply) if !reply.status.is_success() && response_error(&reply).kind() == ErrorKind::Retriable => response_error(&reply),
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
@@ -162,7 +162,7 @@ impl Reader {
                 if error_code(&reply) == "INVALID_FIELD" && self.describe().await? {
                     continue;
                 }
-                return Err(refusal(&reply));
+                return Err(response_error(&reply));
             }
             let rows = json["records"].as_array().ok_or_else(|| ConnectError::failed(reply.describe("the response has no records")))?;
             let page = self.batch(rows);

@@ -157,7 +157,7 @@ pub(crate) fn error_code(reply: &Reply) -> String {
     reply.json()[0]["errorCode"].as_str().unwrap_or_default().to_owned()
 }
 
-pub(crate) fn refusal(reply: &Reply) -> ConnectError {
+pub(crate) fn response_error(reply: &Reply) -> ConnectError {
     let (code, json) = (error_code(reply), reply.json());
     // The first lines of a message repeat the query.
     let detail = format!("{code} {}", json[0]["message"].as_str().unwrap_or_default().lines().last().unwrap_or_default());

@@ -4,10 +4,10 @@ use std::collections::HashSet;
 
 use hyper::Method;
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_kit::client::{excerpt, is_passing};
+use ottla_connector_kit::client::{excerpt, is_transient};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, explain, refusal};
+use crate::cluster::{Cluster, explain, response_error};
 use crate::operation::{Action, Operation};
 
 const PATH: &str = "/_bulk?filter_path=items.*.status,items.*.error,items.*._index";
@@ -26,7 +26,7 @@ const MALFORMED: [&str; 8] = [
 ];
 
 /// Fragments of `illegal_argument_exception` reasons that affect a whole index.
-const OF_INDEX: [&str; 4] = ["no write index", "op_type", "pipeline with id", "shards open"];
+const INDEX_ERRORS: [&str; 4] = ["no write index", "op_type", "pipeline with id", "shards open"];
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -58,7 +58,7 @@ pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation]) -> Re
             continue;
         }
         if !reply.status.is_success() {
-            return Err(refusal(&reply));
+            return Err(response_error(&reply));
         }
         let json = reply.json();
         let Some(items) = json["items"].as_array().filter(|items| items.len() == sent.len()) else {
@@ -107,11 +107,11 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Result<Outcome>> {
             let version = reason.rsplit_once("current version [").and_then(|(_, rest)| rest.split_once(']')?.0.parse().ok());
             Ok(Ok(Outcome::Conflict { index: result["_index"].as_str().unwrap_or_default().to_owned(), version }))
         }
-        400 if kind == "illegal_argument_exception" && OF_INDEX.iter().any(|part| reason.contains(part)) => {
+        400 if kind == "illegal_argument_exception" && INDEX_ERRORS.iter().any(|part| reason.contains(part)) => {
             Err(ConnectError::failed(message))
         }
         400 if MALFORMED.contains(&kind) => Ok(Ok(Outcome::Malformed(message))),
-        _ if is_passing(status) => Ok(Err(ConnectError::retriable(message))),
+        _ if is_transient(status) => Ok(Err(ConnectError::retriable(message))),
         _ => Err(ConnectError::failed(message)),
     }
 }

@@ -8,7 +8,7 @@ use flate2::write::GzEncoder;
 use hyper::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, Method};
 use ottla_connect_api::{Config, ConnectError, Context, Result};
-use ottla_connector_kit::client::{Client, Reply, basic, is_passing};
+use ottla_connector_kit::client::{Client, Reply, basic, is_transient};
 use ottla_connector_kit::keys::{Checked, problem};
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::tls::client_tls;
@@ -16,7 +16,7 @@ use ottla_connector_kit::url;
 use serde_json::Value;
 
 use crate::keys::PROXY;
-use crate::settings::Original;
+use crate::settings::Flavor;
 
 pub(crate) struct Cluster {
     client: Client,
@@ -29,13 +29,13 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(config: &Config, original: Original, context: Context) -> Checked<Cluster> {
+    pub(crate) fn new(config: &Config, original: Flavor, context: Context) -> Checked<Cluster> {
         let urls: Result<Vec<String>, _> = config.list("connection.url").iter().map(|text| url::base(text)).collect();
         let mut urls = urls.map_err(|reason| problem("connection.url", reason))?;
         if urls.is_empty() {
             return Err(problem("connection.url", "expected a URL such as http://localhost:9200"));
         }
-        let is_confluent = original == Original::Confluent;
+        let is_confluent = original == Flavor::Confluent;
         if is_confluent && config.string("elastic.security.protocol") == "SSL" && urls.iter().any(|url| !url.starts_with("https")) {
             return Err(problem("connection.url", "with elastic.security.protocol=SSL each URL must begin with https://"));
         }
@@ -63,7 +63,7 @@ impl Cluster {
     /// Verifies the address and password. A user may be allowed to write but not read the version.
     pub(crate) async fn check_login(&mut self) -> Result<()> {
         let reply = self.call(Method::GET, "/", None).await?;
-        if reply.status.is_success() || reply.status == 403 { Ok(()) } else { Err(refusal(&reply)) }
+        if reply.status.is_success() || reply.status == 403 { Ok(()) } else { Err(response_error(&reply)) }
     }
 
     /// Sends JSON, and retries on transient failures.
@@ -84,7 +84,7 @@ impl Cluster {
         loop {
             let (error, asked) =
                 match self.client.send(method.clone(), &format!("{}{path}", self.urls[0]), headers.clone(), body.clone()).await {
-                    Ok(reply) if is_passing(reply.status.as_u16()) => (refusal(&reply), reply.retry_after()),
+                    Ok(reply) if is_transient(reply.status.as_u16()) => (response_error(&reply), reply.retry_after()),
                     Ok(reply) => return Ok(reply),
                     Err(error) => (error, None),
                 };
@@ -100,7 +100,7 @@ fn gzip(body: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the error of a response that has failed as a whole.
-pub(crate) fn refusal(reply: &Reply) -> ConnectError {
+pub(crate) fn response_error(reply: &Reply) -> ConnectError {
     reply.error(&explain(&reply.json()["error"]), "connection.username and connection.password")
 }
 

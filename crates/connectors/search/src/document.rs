@@ -6,25 +6,25 @@ use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Record, Result, Schema, Type, Value};
 use ottla_connector_datum::time::{EPOCH, Moment, clock, count, parse_far};
 use ottla_connector_datum::{Datum, Placeholder, bit_text, debezium_name};
-use ottla_connector_kit::bad_records::misshapen;
+use ottla_connector_kit::bad_records::shape_error;
 use ottla_connector_kit::json;
 use serde_json::value::RawValue;
 
-use crate::forms::{Form, Meaning};
+use crate::forms::{Encoding, LogicalType};
 use crate::mapping::is_listed;
-use crate::settings::{Settings, TIMESTAMP, Time};
+use crate::settings::{Settings, TIMESTAMP, TimestampSource};
 
 const DAY_MS: i64 = 86_400_000;
 
 /// A field's name, schema, value and encoding.
-type Member<'a> = (&'a str, Option<&'a Schema>, &'a Value, &'a Form);
+type Member<'a> = (&'a str, Option<&'a Schema>, &'a Value, &'a Encoding);
 
 pub(crate) fn check_shape(settings: &Settings, record: &Record) -> Result<()> {
     const ADVICE: &str = "read JSON with JsonConverter, or wrap the value with HoistField";
     let value = &record.value;
-    match Writer::new(settings, record, "").members(value.schema.as_deref(), &value.value, &Form::Plain) {
+    match Writer::new(settings, record, "").members(value.schema.as_deref(), &value.value, &Encoding::Plain) {
         Some(_) => Ok(()),
-        None => Err(misshapen(value, format!("a document is an object, but the record's value has no fields; {ADVICE}"))),
+        None => Err(shape_error(value, format!("a document is an object, but the record's value has no fields; {ADVICE}"))),
     }
 }
 
@@ -57,16 +57,16 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns the document and its discrepancies. `earlier` is the document that it replaces.
-    pub(crate) fn document(mut self, form: &'a Form, earlier: Option<&RawValue>) -> Result<(Vec<u8>, Vec<Discrepancy>)> {
+    pub(crate) fn document(mut self, form: &'a Encoding, earlier: Option<&RawValue>) -> Result<(Vec<u8>, Vec<Discrepancy>)> {
         static RECORD_TIME: Value = Value::Null;
         let data = &self.record.value;
         let mut members = self.members(data.schema.as_deref(), &data.value, form).unwrap_or_default();
         let present = |name: &str| members.iter().find(|member| member.0 == name && !member.2.is_null()).copied();
         let time = match &self.settings.time {
-            Time::Own => None,
-            Time::Record if present(TIMESTAMP).is_some() => None,
-            Time::Record => Some(self.record.timestamp.map(|_| (TIMESTAMP, None, &RECORD_TIME, &Form::Plain))),
-            Time::Fields(names) => Some(names.iter().find_map(|name| present(name)).or_else(|| present(TIMESTAMP))),
+            TimestampSource::Own => None,
+            TimestampSource::Record if present(TIMESTAMP).is_some() => None,
+            TimestampSource::Record => Some(self.record.timestamp.map(|_| (TIMESTAMP, None, &RECORD_TIME, &Encoding::Plain))),
+            TimestampSource::Fields(names) => Some(names.iter().find_map(|name| present(name)).or_else(|| present(TIMESTAMP))),
         };
         let Some(time) = time else {
             self.object(members, earlier)?;
@@ -92,13 +92,13 @@ impl<'a> Writer<'a> {
         match value {
             Value::Null => self.plain(&self.record.timestamp.into()),
             Value::Date(days) => self.plain(&(i64::from(*days) * DAY_MS).into()),
-            _ if !is_read && schema.and_then(Meaning::of) == Some(Meaning::Date) => self.meant(Meaning::Date, schema, value),
+            _ if !is_read && schema.and_then(LogicalType::of) == Some(LogicalType::Date) => self.decoded(LogicalType::Date, schema, value),
             _ => self.plain(value),
         }
     }
 
     /// Returns the fields of a value that is written as an object.
-    fn members(&self, schema: Option<&'a Schema>, value: &'a Value, form: &'a Form) -> Option<Vec<Member<'a>>> {
+    fn members(&self, schema: Option<&'a Schema>, value: &'a Value, form: &'a Encoding) -> Option<Vec<Member<'a>>> {
         match (value, schema.map(|schema| &schema.ty)) {
             (Value::Struct(whole), _) => {
                 let fields = whole.schema().fields().iter().zip(whole.values()).enumerate();
@@ -107,7 +107,7 @@ impl<'a> Writer<'a> {
             (Value::Map(_), Some(Type::Map(keys, _))) if self.is_mapped && is_listed(keys, self.settings.has_compact_maps) => None,
             (Value::Map(entries), ty) => {
                 let values = if let Some(Type::Map(_, values)) = ty { Some(&**values) } else { None };
-                entries.iter().map(|(key, value)| Some((key.as_str()?, values, value, &Form::Plain))).collect()
+                entries.iter().map(|(key, value)| Some((key.as_str()?, values, value, &Encoding::Plain))).collect()
             }
             _ => None,
         }
@@ -141,16 +141,16 @@ impl<'a> Writer<'a> {
             return self.raw(json);
         }
         self.raw("null");
-        self.lose("unavailable-value", "an event lacks a large value and no document has it, so the field is null", Placeholder::CURE);
+        self.lose("unavailable-value", "an event lacks a large value and no document has it, so the field is null", Placeholder::FIX_HINT);
     }
 
-    fn value(&mut self, schema: Option<&'a Schema>, value: &'a Value, form: &'a Form, earlier: Option<&RawValue>) -> Result<()> {
+    fn value(&mut self, schema: Option<&'a Schema>, value: &'a Value, form: &'a Encoding, earlier: Option<&RawValue>) -> Result<()> {
         match (value, schema.map(|schema| &schema.ty), form) {
             (Value::Null, ..) => self.plain(value),
             (Value::Array(items), Some(Type::Array(schema)), _) => {
                 self.list(items, |writer, item| writer.value(Some(schema), item, form, None))
             }
-            (_, _, Form::Meant(meaning)) => self.meant(*meaning, schema, value),
+            (_, _, Encoding::Decoded(meaning)) => self.decoded(*meaning, schema, value),
             // The server reads the number in a date as milliseconds.
             (Value::Date(days), ..) if self.is_mapped => self.plain(&(i64::from(*days) * DAY_MS).into()),
             (_, ty, _) => match (self.members(schema, value, form), value, ty) {
@@ -158,7 +158,7 @@ impl<'a> Writer<'a> {
                 (None, Value::Map(entries), Some(Type::Map(keys, values))) if self.is_mapped => {
                     self.list(entries, |writer, (key, value)| {
                         writer
-                            .object(vec![("key", Some(&**keys), key, &Form::Plain), ("value", Some(&**values), value, &Form::Plain)], None)
+                            .object(vec![("key", Some(&**keys), key, &Encoding::Plain), ("value", Some(&**values), value, &Encoding::Plain)], None)
                     })
                 }
                 _ => json::write_value(schema, value, &mut self.out),
@@ -176,13 +176,13 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    fn meant(&mut self, meaning: Meaning, schema: Option<&Schema>, value: &Value) -> Result<()> {
+    fn decoded(&mut self, meaning: LogicalType, schema: Option<&Schema>, value: &Value) -> Result<()> {
         match (meaning, Datum::of(schema, value)) {
-            (Meaning::Decimal, Some(Datum::Decimal(number))) => return self.plain(&number.into_owned().into()),
-            (Meaning::Date, Some(datum)) => return self.date(&datum, value),
-            (Meaning::Clock, Some(Datum::Time(time))) => self.string(&clock(time)),
-            (Meaning::Bits, Some(Datum::Bits(bytes, length))) => self.string(&bit_text(bytes, length)),
-            (Meaning::Json, Some(Datum::Text(text))) if serde_json::from_str::<&RawValue>(text).is_ok() => self.raw(text),
+            (LogicalType::Decimal, Some(Datum::Decimal(number))) => return self.plain(&number.into_owned().into()),
+            (LogicalType::Date, Some(datum)) => return self.date(&datum, value),
+            (LogicalType::Clock, Some(Datum::Time(time))) => self.string(&clock(time)),
+            (LogicalType::Bits, Some(Datum::Bits(bytes, length))) => self.string(&bit_text(bytes, length)),
+            (LogicalType::Json, Some(Datum::Text(text))) if serde_json::from_str::<&RawValue>(text).is_ok() => self.raw(text),
             _ => return json::write_value(schema, value, &mut self.out),
         }
         Ok(())
@@ -223,8 +223,8 @@ impl<'a> Writer<'a> {
         self.out.extend(json.bytes().map(|byte| if byte == b'\n' || byte == b'\r' { b' ' } else { byte }));
     }
 
-    fn lose(&mut self, kind: &'static str, problem: &str, cure: &str) {
-        self.losses.push(Discrepancy::new(kind, self.index, problem, cure).in_column(self.path.join(".")));
+    fn lose(&mut self, kind: &'static str, problem: &str, suggested_fix: &str) {
+        self.losses.push(Discrepancy::new(kind, self.index, problem, suggested_fix).in_column(self.path.join(".")));
     }
 }
 

@@ -7,7 +7,7 @@ use ottla_connector_datum::debezium_name;
 use serde_json::{Map, Value, json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Meaning {
+pub(crate) enum LogicalType {
     Decimal,
     /// A date or a timestamp.
     Date,
@@ -16,32 +16,32 @@ pub(crate) enum Meaning {
     Bits,
     Json,
     /// A string that is searched as a whole.
-    Word,
+    Keyword,
 }
 
-impl Meaning {
-    pub(crate) fn of(schema: &Schema) -> Option<Meaning> {
+impl LogicalType {
+    pub(crate) fn of(schema: &Schema) -> Option<LogicalType> {
         Some(match debezium_name(schema)? {
-            "data.VariableScaleDecimal" => Meaning::Decimal,
-            "time.Date" | "time.Timestamp" | "time.MicroTimestamp" | "time.NanoTimestamp" => Meaning::Date,
-            "time.IsoDate" | "time.IsoTimestamp" | "time.ZonedTimestamp" => Meaning::Date,
-            "time.Time" | "time.MicroTime" | "time.NanoTime" => Meaning::Clock,
-            "data.Bits" => Meaning::Bits,
-            "data.Json" => Meaning::Json,
-            "data.Uuid" | "time.IsoTime" | "time.ZonedTime" | "time.Interval" => Meaning::Word,
+            "data.VariableScaleDecimal" => LogicalType::Decimal,
+            "time.Date" | "time.Timestamp" | "time.MicroTimestamp" | "time.NanoTimestamp" => LogicalType::Date,
+            "time.IsoDate" | "time.IsoTimestamp" | "time.ZonedTimestamp" => LogicalType::Date,
+            "time.Time" | "time.MicroTime" | "time.NanoTime" => LogicalType::Clock,
+            "data.Bits" => LogicalType::Bits,
+            "data.Json" => LogicalType::Json,
+            "data.Uuid" | "time.IsoTime" | "time.ZonedTime" | "time.Interval" => LogicalType::Keyword,
             _ => return None,
         })
     }
 
     pub(crate) fn mapping(self) -> Value {
         match self {
-            Meaning::Decimal => json!({"type": "double"}),
-            Meaning::Date => json!({"type": "date"}),
-            Meaning::Clock | Meaning::Bits => json!({"type": "keyword"}),
+            LogicalType::Decimal => json!({"type": "double"}),
+            LogicalType::Date => json!({"type": "date"}),
+            LogicalType::Clock | LogicalType::Bits => json!({"type": "keyword"}),
             // Queries written for a text mapping use its `keyword` subfield.
-            Meaning::Word => json!({"type": "keyword", "fields": {"keyword": {"type": "keyword"}}}),
+            LogicalType::Keyword => json!({"type": "keyword", "fields": {"keyword": {"type": "keyword"}}}),
             // Any other mapping refuses some JSON: a scalar, or a name whose type differs between rows.
-            Meaning::Json => json!({"type": "object", "enabled": false}),
+            LogicalType::Json => json!({"type": "object", "enabled": false}),
         }
     }
 
@@ -50,43 +50,43 @@ impl Meaning {
         let ty = mapped["type"].as_str().unwrap_or("object");
         let is_object = ["object", "nested", "flattened", "flat_object"].contains(&ty);
         match self {
-            Meaning::Decimal => !is_object,
-            Meaning::Date => ty.starts_with("date") && mapped["format"].as_str().is_none_or(|format| format.contains("date_optional_time")),
-            Meaning::Clock => ty == "keyword" || ty == "text",
-            Meaning::Bits => ty == "keyword",
-            Meaning::Json => is_object,
-            Meaning::Word => true,
+            LogicalType::Decimal => !is_object,
+            LogicalType::Date => ty.starts_with("date") && mapped["format"].as_str().is_none_or(|format| format.contains("date_optional_time")),
+            LogicalType::Clock => ty == "keyword" || ty == "text",
+            LogicalType::Bits => ty == "keyword",
+            LogicalType::Json => is_object,
+            LogicalType::Keyword => true,
         }
     }
 
     /// Returns whether dynamic mapping infers a suitable type.
     fn is_inferred(self) -> bool {
-        !matches!(self, Meaning::Bits | Meaning::Json)
+        !matches!(self, LogicalType::Bits | LogicalType::Json)
     }
 }
 
 /// How a value is written. An array uses the representation of its items.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Form {
+pub(crate) enum Encoding {
     Plain,
-    Meant(Meaning),
-    Fields(Vec<Form>),
+    Decoded(LogicalType),
+    Fields(Vec<Encoding>),
 }
 
-impl Form {
-    pub(crate) fn field(&self, at: usize) -> &Form {
+impl Encoding {
+    pub(crate) fn field(&self, at: usize) -> &Encoding {
         match self {
-            Form::Fields(forms) => forms.get(at).unwrap_or(&Form::Plain),
-            _ => &Form::Plain,
+            Encoding::Fields(forms) => forms.get(at).unwrap_or(&Encoding::Plain),
+            _ => &Encoding::Plain,
         }
     }
 }
 
 /// Returns whether a schema has logical types, whose representation depends on the index.
-pub(crate) fn has_meanings(schema: &Schema) -> bool {
+pub(crate) fn has_logical_types(schema: &Schema) -> bool {
     match &schema.ty {
-        Type::Array(items) => has_meanings(items),
-        _ => Meaning::of(schema).is_some() || schema.fields().iter().any(|field| has_meanings(&field.schema)),
+        Type::Array(items) => has_logical_types(items),
+        _ => LogicalType::of(schema).is_some() || schema.fields().iter().any(|field| has_logical_types(&field.schema)),
     }
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn governs_new_fields(mapped: &Value) -> bool {
 }
 
 pub(crate) struct Choice {
-    pub(crate) form: Form,
+    pub(crate) form: Encoding,
     /// The mapping that the index must get first.
     pub(crate) missing: Option<Value>,
     /// The fields that keep their raw representation.
@@ -107,15 +107,15 @@ pub(crate) struct Choice {
 /// `mapped` has the mapping of the field `name` in each index that has one, because an alias or a
 /// data stream has several. `may_map` says whether the sink may add to them.
 pub(crate) fn choose(name: &str, schema: &Schema, mapped: &[&Value], may_map: bool) -> Choice {
-    let plain = |kept| Choice { form: Form::Plain, missing: None, kept };
-    match (Meaning::of(schema), &schema.ty) {
+    let plain = |kept| Choice { form: Encoding::Plain, missing: None, kept };
+    match (LogicalType::of(schema), &schema.ty) {
         (Some(meaning), _) if mapped.is_empty() && (may_map || meaning.is_inferred()) => {
-            Choice { form: Form::Meant(meaning), missing: may_map.then(|| meaning.mapping()), kept: Vec::new() }
+            Choice { form: Encoding::Decoded(meaning), missing: may_map.then(|| meaning.mapping()), kept: Vec::new() }
         }
         (Some(_), _) if mapped.is_empty() => plain(Vec::new()),
-        (Some(meaning), _) if mapped.iter().all(|it| meaning.suits(it)) => Choice { form: Form::Meant(meaning), ..plain(Vec::new()) },
+        (Some(meaning), _) if mapped.iter().all(|it| meaning.suits(it)) => Choice { form: Encoding::Decoded(meaning), ..plain(Vec::new()) },
         // A user maps JSON as text in order to search its words.
-        (Some(Meaning::Json), _) => plain(Vec::new()),
+        (Some(LogicalType::Json), _) => plain(Vec::new()),
         (Some(_), _) => plain(vec![name.to_owned()]),
         (None, Type::Array(items)) => choose(name, items, mapped, may_map),
         (None, Type::Struct(fields)) => {
@@ -128,7 +128,7 @@ pub(crate) fn choose(name: &str, schema: &Schema, mapped: &[&Value], may_map: bo
                 missing.extend(choice.missing.map(|mapping| (field.name.clone(), mapping)));
                 kept.extend(choice.kept);
             }
-            Choice { form: Form::Fields(forms), missing: (!missing.is_empty()).then(|| json!({"properties": missing})), kept }
+            Choice { form: Encoding::Fields(forms), missing: (!missing.is_empty()).then(|| json!({"properties": missing})), kept }
         }
         (None, _) => plain(Vec::new()),
     }

@@ -6,8 +6,8 @@ use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::url::escape;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, refusal};
-use crate::forms::{self, Form, governs_new_fields};
+use crate::cluster::{Cluster, response_error};
+use crate::forms::{self, Encoding, governs_new_fields};
 use crate::mapping::mapping;
 use crate::settings::{Naming, Settings};
 
@@ -58,13 +58,13 @@ pub(crate) async fn prepare(cluster: &mut Cluster, settings: &Settings, name: &s
             create(cluster, &format!("/_data_stream{path}"), None).await?;
         }
         _ if found.status.is_success() => {}
-        _ => return Err(refusal(&found)),
+        _ => return Err(response_error(&found)),
     }
     let Some(schema) = schema.filter(|schema| matches!(schema.ty, Type::Struct(_))) else { return Ok(()) };
     let path = format!("{path}/_mapping");
     let current = cluster.call(Method::GET, &path, None).await?;
     if !current.status.is_success() {
-        return Err(refusal(&current));
+        return Err(response_error(&current));
     }
     // A data stream begins with a mapping of its time field.
     let own_fields = usize::from(settings.is_stream);
@@ -87,18 +87,18 @@ pub(crate) async fn prepare(cluster: &mut Cluster, settings: &Settings, name: &s
 
 /// Returns the form in which an index takes a schema's values. With `may_map`, the index first gets
 /// the logical types that it lacks, because the server would infer others.
-pub(crate) async fn form_of(cluster: &mut Cluster, name: &str, schema: &Schema, may_map: bool) -> Result<Form> {
-    if !forms::has_meanings(schema) {
-        return Ok(Form::Plain);
+pub(crate) async fn encoding_of(cluster: &mut Cluster, name: &str, schema: &Schema, may_map: bool) -> Result<Encoding> {
+    if !forms::has_logical_types(schema) {
+        return Ok(Encoding::Plain);
     }
     let path = format!("/{}/_mapping", escape(name));
     let current = cluster.call(Method::GET, &path, None).await?;
     if current.status == 403 {
         let advice = "so Debezium's dates and decimals keep the form that they have in the record; let the user read it";
         cluster.context.warn(&format!("Cannot read the mapping of {name}, {advice}"));
-        return Ok(Form::Plain);
+        return Ok(Encoding::Plain);
     } else if !current.status.is_success() {
-        return Err(refusal(&current));
+        return Err(response_error(&current));
     }
     let current = current.json();
     let mapped: Vec<&Value> =
@@ -109,7 +109,7 @@ pub(crate) async fn form_of(cluster: &mut Cluster, name: &str, schema: &Schema, 
         if reply.status == 403 {
             choice = forms::choose(name, schema, &mapped, false);
         } else if !reply.status.is_success() {
-            return Err(refusal(&reply));
+            return Err(response_error(&reply));
         }
     }
     if !choice.kept.is_empty() {
@@ -126,7 +126,7 @@ async fn create_template(cluster: &mut Cluster, template: &str, stream: &str, ti
     let path = format!("/_index_template/{}", escape(template));
     let found = cluster.call(Method::HEAD, &path, None).await?;
     if found.status != 404 {
-        return if found.status.is_success() { Ok(()) } else { Err(refusal(&found)) };
+        return if found.status.is_success() { Ok(()) } else { Err(response_error(&found)) };
     }
     let body = json!({"index_patterns": [stream], "priority": 200, "data_stream": {"timestamp_field": {"name": time_field}}});
     create(cluster, &path, Some(&body)).await
@@ -137,7 +137,7 @@ async fn create(cluster: &mut Cluster, path: &str, body: Option<&Value>) -> Resu
     let reply = cluster.call(Method::PUT, path, body).await?;
     match reply.status.is_success() || reply.json()["error"]["type"] == "resource_already_exists_exception" {
         true => Ok(()),
-        false => Err(refusal(&reply)),
+        false => Err(response_error(&reply)),
     }
 }
 
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_names_one_index_or_none() {
+    fn a_topic_maps_to_exactly_one_index_or_fails() {
         for (topic, index) in [("Shop.Orders", "shop.orders"), ("_all", "all"), ("..", "dotdot"), ("a:b", "a_b")] {
             assert_eq!(name(&Naming::Index, topic).unwrap(), index);
         }

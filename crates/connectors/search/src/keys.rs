@@ -2,7 +2,7 @@
 
 use ottla_connect_api::{ConfigDef, ConfigKey};
 use ottla_connector_datum::Placeholder;
-use ottla_connector_kit::keys::{choice, flag, lacking, list, number, secret, text};
+use ottla_connector_kit::keys::{choice, flag, default_only, list, number, secret, text};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls_keys;
 
@@ -53,7 +53,7 @@ const CONFLUENT: &[ConfigKey] = &[
     number("max.connection.idle.time.ms", "60000", 20_000, "The longest that an idle connection is used again."),
     text("type.name", "Has no effect, as in the original, because servers have no mapping types any more."),
     list("topic.index.map", "The indexes of some topics, as TOPIC:INDEX,TOPIC:INDEX. Newer originals ignore it."),
-    lacking("kerberos.user.principal", "", "Kerberos is not supported: use connection.username and connection.password"),
+    default_only("kerberos.user.principal", "", "Kerberos is not supported: use connection.username and connection.password"),
 ];
 
 const AIVEN: &[ConfigKey] = &[
@@ -68,9 +68,9 @@ const AIVEN: &[ConfigKey] = &[
     text("data.streams.existing.index.template.name", "The template of the data streams. It is made if it is missing."),
     choice("existing.resource.type", &["none", "index", "data_stream", "index_alias", "data_stream_alias"], RESOURCE_KIND),
     list("topic.to.existing.resource.mapping", RESOURCES),
-    lacking("routing.type", "none", "documents are routed by their ids"),
-    lacking("connection.trust.all.certificates", "false", "put the server's certificate into connection.ssl.truststore.location"),
-    lacking("aws.region", "", NO_SIGNING),
+    default_only("routing.type", "none", "documents are routed by their ids"),
+    default_only("connection.trust.all.certificates", "false", "put the server's certificate into connection.ssl.truststore.location"),
+    default_only("aws.region", "", NO_SIGNING),
 ];
 
 pub(crate) const PROXY: ProxyKeys =

@@ -21,14 +21,14 @@ mod task;
 
 use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigProblem, Connector, Context, Plugin, Properties, Result, SinkConnector, SinkTask};
-use ottla_connector_kit::keys::refusal;
+use ottla_connector_kit::keys::config_error;
 
 use crate::cluster::Cluster;
-use crate::settings::{Original, Settings};
+use crate::settings::{Flavor, Settings};
 use crate::task::SearchTask;
 
 pub fn plugins() -> Vec<Plugin> {
-    let (confluent, aiven) = (Original::Confluent, Original::Aiven);
+    let (confluent, aiven) = (Flavor::Confluent, Flavor::Aiven);
     vec![
         Plugin::sink("io.confluent.connect.elasticsearch.ElasticsearchSinkConnector", keys::confluent, move || {
             Box::new(SearchSink(confluent))
@@ -38,7 +38,7 @@ pub fn plugins() -> Vec<Plugin> {
     ]
 }
 
-struct SearchSink(Original);
+struct SearchSink(Flavor);
 
 #[async_trait]
 impl Connector for SearchSink {
@@ -59,8 +59,8 @@ impl Connector for SearchSink {
 #[async_trait]
 impl SinkConnector for SearchSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
-        let settings = Settings::new(config, self.0).map_err(refusal)?;
-        let mut cluster = Cluster::new(config, self.0, context).map_err(refusal)?;
+        let settings = Settings::new(config, self.0).map_err(config_error)?;
+        let mut cluster = Cluster::new(config, self.0, context).map_err(config_error)?;
         cluster.check_login().await?;
         Ok(Box::new(SearchTask::new(settings, cluster)))
     }

@@ -3,7 +3,7 @@
 use ottla_connect_api::{Logical, Schema, Type};
 use serde_json::{Map, json};
 
-use crate::forms::Meaning;
+use crate::forms::LogicalType;
 
 /// Returns whether a map with such keys is written as a list of `{"key":…,"value":…}`.
 pub(crate) fn is_listed(keys: &Schema, has_compact_maps: bool) -> bool {
@@ -16,7 +16,7 @@ pub(crate) fn mapping(schema: &Schema, has_compact_maps: bool) -> serde_json::Va
 
 /// Map values keep their raw representation.
 fn mapping_within(schema: &Schema, has_compact_maps: bool, is_in_map: bool) -> serde_json::Value {
-    if let Some(meaning) = Meaning::of(schema).filter(|_| !is_in_map) {
+    if let Some(meaning) = LogicalType::of(schema).filter(|_| !is_in_map) {
         return meaning.mapping();
     }
     let inner = |inner| mapping_within(inner, has_compact_maps, is_in_map || matches!(schema.ty, Type::Map(..)));

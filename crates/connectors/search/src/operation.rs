@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_connect_api::{ConnectError, Data, Origin, Record, Result, SinkRecord, Value};
-use ottla_connector_kit::bad_records::{misshapen, null_value};
+use ottla_connector_kit::bad_records::{shape_error, null_value};
 
 use crate::document::check_shape;
 use crate::settings::{Ids, Settings};
@@ -102,7 +102,7 @@ impl Operation {
 
 fn id_of_key(data: &Data) -> Result<String> {
     let refuse = |what: &str| Err(ConnectError::data(format!("the key is the document's id, but it {what}")));
-    let unfit = |what: &str| Err(misshapen(data, format!("the key is the document's id, but it {what}")));
+    let unfit = |what: &str| Err(shape_error(data, format!("the key is the document's id, but it {what}")));
     let key = &data.value;
     match key {
         Value::Null => refuse("is null; set key.ignore=true, or make a key with ValueToKey"),
@@ -128,7 +128,7 @@ mod tests {
 
     use super::*;
     use crate::document::Writer;
-    use crate::forms::Form;
+    use crate::forms::Encoding;
     use crate::mapping::mapping;
     use crate::settings::of_pairs;
 
@@ -140,7 +140,7 @@ mod tests {
         let settings = of_pairs(pairs).unwrap();
         if let Some(mut operation) = Operation::new(&settings, "i".into(), &given, 0)? {
             if operation.action != Action::Delete {
-                operation.document = Writer::new(&settings, &given.record, "i").document(&Form::Plain, None)?.0;
+                operation.document = Writer::new(&settings, &given.record, "i").document(&Encoding::Plain, None)?.0;
             }
             operation.write(&mut out);
         }
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_fail_a_whole_request_fails_its_record() {
+    fn a_record_that_would_fail_the_bulk_request_is_rejected_alone() {
         let long = "k".repeat(513);
         for (key, value) in [("", object()), (&long, object()), ("k", Data::schemaless("{}")), ("k", Data::default())] {
             assert_eq!(lines(&[], key, value).unwrap_err().kind(), ErrorKind::Data);

@@ -26,9 +26,9 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use crate::bulk::{self, Outcome};
-use crate::cluster::{Cluster, explain, refusal};
+use crate::cluster::{Cluster, explain, response_error};
 use crate::document::{Writer, lacks_value};
-use crate::forms::Form;
+use crate::forms::Encoding;
 use crate::index;
 use crate::operation::{Action, Address, Operation, Version};
 use crate::settings::{Ids, Settings};
@@ -44,16 +44,16 @@ const MAX_KNOWN_SCHEMAS: usize = 64;
 struct KnownIndex {
     name: Arc<str>,
     is_prepared: bool,
-    forms: Vec<(SchemaRef, Form)>,
+    forms: Vec<(SchemaRef, Encoding)>,
 }
 
 impl KnownIndex {
-    async fn form(&mut self, cluster: &mut Cluster, schema: Option<&SchemaRef>, may_map: bool) -> Result<&Form> {
-        let Some(schema) = schema else { return Ok(&Form::Plain) };
+    async fn form(&mut self, cluster: &mut Cluster, schema: Option<&SchemaRef>, may_map: bool) -> Result<&Encoding> {
+        let Some(schema) = schema else { return Ok(&Encoding::Plain) };
         if let Some(at) = self.forms.iter().rposition(|(known, _)| Arc::ptr_eq(known, schema) || known == schema) {
             return Ok(&self.forms[at].1);
         }
-        let form = index::form_of(cluster, &self.name, schema, may_map).await?;
+        let form = index::encoding_of(cluster, &self.name, schema, may_map).await?;
         if self.forms.len() == MAX_KNOWN_SCHEMAS {
             self.forms.remove(0);
         }
@@ -79,7 +79,7 @@ impl Pending {
     }
 }
 
-struct Waiting {
+struct DeferredWrite {
     operation: Operation,
     /// Whether a commit has succeeded since the task met the document's version.
     is_cleared: bool,
@@ -90,7 +90,7 @@ pub(crate) struct SearchTask {
     cluster: Cluster,
     indexes: HashMap<Arc<str>, KnownIndex>,
     /// The latest conflicting operation of each document, updated to the document's version.
-    waiting: HashMap<Address, Waiting>,
+    waiting: HashMap<Address, DeferredWrite>,
     /// Since when operations wait, and how many bytes have been added to them.
     wait: Option<(Instant, usize)>,
 }
@@ -169,7 +169,7 @@ impl SearchTask {
         self.wait.get_or_insert_with(|| (Instant::now(), 0)).1 += operation.document.len();
         // Otherwise a key that has a record in every poll would wait forever.
         let is_cleared = self.waiting.get(&operation.address).is_some_and(|it| it.is_cleared && it.operation.version == operation.version);
-        self.waiting.insert(operation.address.clone(), Waiting { operation, is_cleared });
+        self.waiting.insert(operation.address.clone(), DeferredWrite { operation, is_cleared });
         Ok(())
     }
 
@@ -209,7 +209,7 @@ impl SearchTask {
             let wanted: Vec<Value> = some.iter().map(|(operation, index)| json!({"_index": index, "_id": operation.address.1})).collect();
             let reply = self.cluster.call(Method::POST, "/_mget", Some(&json!({"docs": wanted}))).await?;
             if !reply.status.is_success() && reply.status != 403 {
-                return Err(refusal(&reply));
+                return Err(response_error(&reply));
             }
             let found = reply.json();
             for (place, (operation, _)) in some.into_iter().enumerate() {
@@ -238,7 +238,7 @@ async fn stored(cluster: &mut Cluster, (index, id): &Address) -> Result<Option<B
     }
     match serde_json::from_slice::<HashMap<String, Box<RawValue>>>(&reply.body) {
         Ok(mut parts) if reply.status.is_success() => Ok(parts.remove("_source")),
-        _ => Err(refusal(&reply).context(format!("Cannot read from {index} a large value that an event lacks"))),
+        _ => Err(response_error(&reply).context(format!("Cannot read from {index} a large value that an event lacks"))),
     }
 }
 
@@ -268,9 +268,9 @@ impl SinkTask for SearchTask {
         for (operation, outcome) in pending.operations.into_iter().zip(outcomes) {
             let (index, id) = &operation.address;
             let conflict = || ConnectError::data(format!("the document {} of {index} exists, or has a higher version", excerpt(id)));
-            let skip = |cure: &str| {
+            let skip = |suggested_fix: &str| {
                 let problem = "a record was skipped, because its document exists or has a higher version, as in a replay";
-                context.record(&Discrepancy::new("version-conflict", index, problem, cure), &operation.origin);
+                context.record(&Discrepancy::new("version-conflict", index, problem, suggested_fix), &operation.origin);
             };
             match (outcome, self.settings.on_conflict.as_deref()) {
                 (Outcome::Written, _) if self.waiting.is_empty() => {}
@@ -314,7 +314,7 @@ impl SinkTask for SearchTask {
     }
 
     async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
-        for Waiting { operation: Operation { origin, .. }, .. } in self.waiting.values() {
+        for DeferredWrite { operation: Operation { origin, .. }, .. } in self.waiting.values() {
             if let Some(offset) = current.get_mut(&*origin.partition) {
                 *offset = origin.offset.min(*offset);
             }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, Login, Row, Session, Statement, Table, TableEntry, TableId};
+use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, ConnectOptions, Row, Session, Statement, Table, TableEntry, TableId};
 use ottla_wire::internal::sync::Mutex;
 use percent_encoding::percent_decode_str;
 use rusqlite::types::{Value, ValueRef};
@@ -30,7 +30,7 @@ struct Options {
 }
 
 impl Options {
-    fn new(login: &Login) -> Result<Options, String> {
+    fn new(login: &ConnectOptions) -> Result<Options, String> {
         let (address, mut parameters) = (&login.url.address, login.url.parameters.clone());
         let path = address.strip_prefix("file:").map_or(address.clone(), |path| percent_decode_str(path).decode_utf8_lossy().into_owned());
         if path.is_empty() || path.starts_with(':') {
@@ -59,11 +59,11 @@ impl Driver for SqliteDriver {
         Dialect::Sqlite
     }
 
-    fn check(&self, login: &Login) -> Result<(), String> {
+    fn check(&self, login: &ConnectOptions) -> Result<(), String> {
         Options::new(login).map(drop)
     }
 
-    async fn connect(&self, login: &Login) -> Result<Box<dyn Session>> {
+    async fn connect(&self, login: &ConnectOptions) -> Result<Box<dyn Session>> {
         let options = Options::new(login).map_err(ConnectError::config)?;
         let create = if login.creates { OpenFlags::SQLITE_OPEN_CREATE } else { OpenFlags::empty() };
         let path = options.path.clone();

@@ -8,7 +8,7 @@ use ottla_client::admin::{
 };
 use ottla_client::internal::matches_networks;
 use ottla_security::acl::host_text;
-use ottla_security::internal::why_network_is_inert;
+use ottla_security::internal::why_cidr_never_matches;
 use ottla_security::principal::Principal;
 use ottla_tools::internal::{acl_arguments, acl_is_about_topic, explain_access};
 use ottla_wire::common::scram::Mechanism;
@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::fields::{Fields, items_in, text_in, wrong};
-use crate::list::{self, Key};
-use crate::plan::{Plan, counted, flag, joined};
+use crate::list::{self, SortKey};
+use crate::plan::{Plan, pluralize, flag, joined};
 use crate::problem::{Cause, Result, all, only, sentence};
 
 const MAX_ACLS: usize = 100;
@@ -77,14 +77,14 @@ pub(crate) async fn acls(call: &Call) -> Result<Value> {
     let meant: Vec<(String, AclBinding)> =
         meant.map(|acl| (format!("{} {}", acl.entry.principal, acl.pattern.name), acl.clone())).collect();
     let page = list::page(call, meant.iter().collect(), |(both, acl), field| match field {
-        "name" => Some(Key::Text(both)),
-        _ => Some(Key::Text(cells(acl)[FIELDS.iter().position(|known| *known == field)?])),
+        "name" => Some(SortKey::Text(both)),
+        _ => Some(SortKey::Text(cells(acl)[FIELDS.iter().position(|known| *known == field)?])),
     })?;
     Ok(page.answer(page.rows.iter().map(|(_, acl)| row(acl)).collect(), acls.len()))
 }
 
 /// Returns the ACLs of a request, their table, and the commands that add or remove them.
-fn wanted(call: &Call, action: &str) -> Result<(Vec<AclBinding>, Vec<Vec<String>>, String)> {
+fn requested_acls(call: &Call, action: &str) -> Result<(Vec<AclBinding>, Vec<Vec<String>>, String)> {
     let acls =
         call.items("acls")?.iter().map(|acl| binding(acl, acl.text("pattern")?, acl.text("permission")?)).collect::<Result<Vec<_>>>()?;
     if acls.is_empty() || acls.len() > MAX_ACLS {
@@ -103,13 +103,13 @@ fn described(acls: &[AclBinding]) -> String {
 }
 
 /// Returns a warning if a valid ACL probably does not match what its author intended.
-fn slip(AclBinding { pattern, entry }: &AclBinding, has_networks: bool) -> Option<String> {
+fn likely_mistake(AclBinding { pattern, entry }: &AclBinding, has_networks: bool) -> Option<String> {
     let address = entry.host.parse().ok().map(host_text);
     let (kind, user) = entry.principal.split_once(':').unwrap_or_default();
     let names = [pattern.name.as_str(), user];
     if kind != "User" && kind.eq_ignore_ascii_case("user") {
         Some(format!("'{}' will match nobody: the type is written User", entry.principal))
-    } else if let Some(reason) = why_network_is_inert(&entry.host, has_networks) {
+    } else if let Some(reason) = why_cidr_never_matches(&entry.host, has_networks) {
         Some(format!("The ACL has no effect: {reason}"))
     } else if entry.host != "*" && !entry.host.contains('/') && address.as_ref() != Some(&entry.host) {
         let wanted = address.unwrap_or_else(|| "one IP address".to_owned());
@@ -124,29 +124,29 @@ fn slip(AclBinding { pattern, entry }: &AclBinding, has_networks: bool) -> Optio
 }
 
 pub(crate) async fn create_acls(call: &Call) -> Result<Plan<'_>> {
-    let ((acls, rows, command), existing, admin) = (wanted(call, "--add")?, existing(call).await?, call.admin().await?);
+    let ((acls, rows, command), existing, admin) = (requested_acls(call, "--add")?, existing(call).await?, call.admin().await?);
     let is_first = acls.iter().any(|acl| !existing.iter().any(|other| other.pattern == acl.pattern));
     let warnings = [
         is_first.then_some("If the brokers have allow.everyone.if.no.acl.found=true, a resource's first ACL shuts out all other users"),
         acls.iter().any(|acl| acl.entry.permission_type == AclPermissionType::Deny).then_some("DENY wins over every ALLOW"),
     ];
     let has_networks = matches_networks(admin, &acls).await?;
-    let slips: Vec<String> = acls.iter().filter_map(|acl| slip(acl, has_networks)).collect();
-    let count = counted(acls.len(), "ACL");
+    let slips: Vec<String> = acls.iter().filter_map(|acl| likely_mistake(acl, has_networks)).collect();
+    let count = pluralize(acls.len(), "ACL");
     let effect = format!("{count} will be added: {}.", described(&acls));
     let apply = async move { all(admin.create_acls(&acls).await).map(|()| format!("Added {count}.")) };
     Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(slips).warn(warnings.into_iter().flatten()))
 }
 
 pub(crate) async fn delete_acls(call: &Call) -> Result<Plan<'_>> {
-    let ((acls, rows, command), existing, admin) = (wanted(call, "--remove --force")?, existing(call).await?, call.admin().await?);
+    let ((acls, rows, command), existing, admin) = (requested_acls(call, "--remove --force")?, existing(call).await?, call.admin().await?);
     if !acls.iter().all(|acl| existing.contains(acl)) {
         return Err(Cause::NotFound.because("there is no such ACL"));
     }
     let is_last = acls.iter().any(|acl| existing.iter().all(|other| other.pattern != acl.pattern || acls.contains(other)));
     let warning =
         is_last.then_some("If the brokers have allow.everyone.if.no.acl.found=true, a resource without ACLs is open to all users");
-    let (count, principal) = (counted(acls.len(), "ACL"), acls[0].entry.principal.clone());
+    let (count, principal) = (pluralize(acls.len(), "ACL"), acls[0].entry.principal.clone());
     let effect = format!("{count} will be removed: {}.", described(&acls));
     let exact = |AclBinding { pattern, entry }| AclBindingFilter {
         resource_type: pattern.resource_type,
@@ -159,7 +159,7 @@ pub(crate) async fn delete_acls(call: &Call) -> Result<Plan<'_>> {
     Ok(Plan::new(effect, command, Box::pin(apply)).with_table(&COLUMNS, rows).warn(warning).confirmed_by(principal.as_str()))
 }
 
-pub(crate) async fn may(call: &Call) -> Result<Value> {
+pub(crate) async fn check_access(call: &Call) -> Result<Value> {
     let asked = binding(&call.body, "LITERAL", "ALLOW")?;
     if asked.entry.operation == AclOperation::All {
         return Err(wrong("operation", "one operation, and not ALL"));

@@ -6,13 +6,13 @@ use ottla_cli::brokers::Registered;
 use ottla_client::admin::{ElectionType, QuorumInfo, QuorumReplica, TopicPartitionInfo};
 use ottla_client::{ErrorCode, TopicPartition};
 use ottla_tools::internal::{balancer_status, check_moves, election_outlook};
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::fields::{Fields, long, wrong};
 use crate::list::MAX_ROWS;
-use crate::plan::{Plan, counted, flag, joined};
+use crate::plan::{Plan, pluralize, flag, joined};
 use crate::problem::{Cause, Problem, Result, all};
 
 fn quorum(info: &QuorumInfo) -> Value {
@@ -135,13 +135,13 @@ pub(crate) async fn elect(call: &Call) -> Result<Plan<'_>> {
     let effect = format!(
         "There will be {} election for {}.",
         if is_unclean { "an unclean" } else { "a preferred" },
-        counted(partitions.len(), "partition")
+        pluralize(partitions.len(), "partition")
     );
     let shown = partitions.iter().map(|partition| (partition.clone(), 0)).collect();
     let apply = async move {
         let mut results = admin.elect_leaders(election, Some(&partitions)).await?;
         results.retain(|_, result| !result.as_ref().is_err_and(|error| error.is(ErrorCode::ElectionNotNeeded)));
-        let count = counted(results.len(), "partition");
+        let count = pluralize(results.len(), "partition");
         all(results).map(|()| format!("{count} got a new leader."))
     };
     let plan = Plan::new(effect, command, Box::pin(apply)).with_table(&["Topic", "Partition", "Leader", "Election"], rows).pinning(shown);
@@ -182,7 +182,7 @@ pub(crate) async fn reassign(call: &Call) -> Result<Plan<'_>> {
         .iter()
         .map(|(it, now, replicas)| vec![it.topic.clone(), it.partition.to_string(), joined(&now.replicas), then(replicas)])
         .collect();
-    let (count, verb) = (counted(moves.len(), "partition"), if cancels { "cancelled" } else { "started" });
+    let (count, verb) = (pluralize(moves.len(), "partition"), if cancels { "cancelled" } else { "started" });
     let effect = format!("The move of {count} will be {verb}.");
     let apply =
         async move { all(admin.alter_partition_reassignments(&targets).await).map(|()| format!("The move of {count} was {verb}.")) };

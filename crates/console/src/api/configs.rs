@@ -9,14 +9,14 @@ use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use super::dependents;
-use super::kept::{self, Touch};
+use super::internal_topics::{self, TopicAction};
 use crate::call::Call;
 use crate::fields::{Fields, wrong};
-use crate::plan::{Plan, counted};
+use crate::plan::{Plan, pluralize};
 use crate::problem::{Cause, Problem, Result, only};
 
 /// Substrings of broker config names that can load a file or class, or contact a host.
-const REACHING_WORDS: [&str; 11] =
+const UNSAFE_KEY_PARTS: [&str; 11] =
     ["class", "classes", "dirs", "jaas", "listener", "listeners", "location", "providers", "reporters", "sasl", "ssl"];
 
 /// Returns the config resource, its display name and the source of its overrides.
@@ -68,14 +68,14 @@ pub(crate) async fn alter(call: &Call) -> Result<Plan<'_>> {
     }
     // A config provider reference in a value can read a file.
     let reaches_out = |(name, value): &(&String, &Option<String>)| {
-        name.split('.').any(|word| REACHING_WORDS.contains(&word)) || value.as_ref().is_some_and(|value| value.contains("${"))
+        name.split('.').any(|word| UNSAFE_KEY_PARTS.contains(&word)) || value.as_ref().is_some_and(|value| value.contains("${"))
     };
     if let Some((name, _)) = changes.iter().find(reaches_out).filter(|_| noun == "broker") {
         let problem = Cause::ReadOnly.because(format!("'{name}' can name a file, a class or a host, so the console does not change it"));
         return Err(problem.advise("use kafka-configs"));
     }
     let (entries, name) = (describe(call, &resource).await?, call.text("name")?);
-    let keeper = if noun == "topic" { kept::guard(call, name, Touch::Alter).await? } else { None };
+    let keeper = if noun == "topic" { internal_topics::guard(call, name, TopicAction::Alter).await? } else { None };
     let entity = if name.is_empty() { vec!["broker-defaults"] } else { vec![noun, name] };
     let what = if resource.name.is_empty() { "all brokers".to_owned() } else { format!("{noun} '{}'", resource.name) };
     let (mut rows, mut added, mut operations, mut losses) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -100,7 +100,7 @@ pub(crate) async fn alter(call: &Call) -> Result<Plan<'_>> {
     let command =
         commands.map(|(verb, configs)| call.short(verb, &[&entity[..], &configs[..]].concat(), "")).collect::<Vec<_>>().join("\n");
     let effect =
-        format!("{} of {what} will change: {}.", counted(changes.len(), "config"), changes.keys().cloned().collect::<Vec<_>>().join(", "));
+        format!("{} of {what} will change: {}.", pluralize(changes.len(), "config"), changes.keys().cloned().collect::<Vec<_>>().join(", "));
     let confirm = (!losses.is_empty()).then_some(if name.is_empty() { "all brokers" } else { name });
     let request = [(resource, operations)].into();
     only(admin.incremental_alter_configs(&request, true).await)?;

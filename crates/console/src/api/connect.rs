@@ -10,27 +10,27 @@ use hyper::Method;
 use ottla_cli::secret_text::HIDDEN;
 use ottla_client::{ClientKind, Consumer};
 use ottla_connect_cli::internal::{
-    CONSUMER_PROPERTIES, Queue, Resending, causes, dead_letter_topic, encoded, group_of, has_only_references, is_named_as_secret,
-    ledger_of, says_where, snapshots_of, state_of, without_logins,
+    CONSUMER_PROPERTIES, Queue, ResendJob, causes, dead_letter_topic, encoded, group_of, has_only_references, is_named_as_secret,
+    ledger_of, is_connection_key, snapshots_of, state_of, mask_url_passwords,
 };
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::SharedSort;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
-use super::kept::{self, Touch};
+use super::internal_topics::{self, TopicAction};
 use crate::call::Call;
 use crate::fields::{Fields, items_in, long, text_in, wrong};
-use crate::list::{self, Key, MAX_ROWS};
-use crate::plan::{Plan, counted, flag};
+use crate::list::{self, SortKey, MAX_ROWS};
+use crate::plan::{Plan, pluralize, flag};
 use crate::problem::{Cause, Result};
-use crate::records::fetch::{Wanted, first};
+use crate::records::fetch::{FetchSpec, first};
 use crate::rest::Rest;
 use crate::snapshot::{Group, Snapshot};
 use crate::work::now_ms;
 
 /// Connector states are shown without lag after this time, such as when the brokers are down.
-const LAG_PATIENCE: Duration = Duration::from_secs(1);
+const LAG_TIMEOUT: Duration = Duration::from_secs(1);
 const DEAD_LETTER_TIME: Duration = Duration::from_secs(60);
 const CLASS: &str = "connector.class";
 
@@ -53,13 +53,13 @@ fn command(call: &Call, rest: &Rest, words: &str) -> String {
 async fn mirror_delay(call: &Call, snapshot: &Snapshot, config: &Value) -> Option<i64> {
     text_in(&config[CLASS]).ends_with("MirrorSourceConnector").then_some(())?;
     let name = format!("{}.heartbeats", config["source.cluster.alias"].as_str()?);
-    let wanted = Wanted { partition: 0, offset: snapshot.topic(&name)?.partition(0)?.end? - 1, max_bytes: 1, is_stable: false };
-    let (found, _) = timeout(LAG_PATIENCE, first(call.admin().await.ok()?.cluster(), &name, wanted)).await.ok()?.ok()?;
+    let wanted = FetchSpec { partition: 0, offset: snapshot.topic(&name)?.partition(0)?.end? - 1, max_bytes: 1, is_stable: false };
+    let (found, _) = timeout(LAG_TIMEOUT, first(call.admin().await.ok()?.cluster(), &name, wanted)).await.ok()?.ok()?;
     Some(snapshot.times.last().copied().unwrap_or_else(now_ms).saturating_sub(found?.0.timestamp).max(0))
 }
 
 async fn snapshot(call: &Call) -> Option<std::sync::Arc<Snapshot>> {
-    Some(timeout(LAG_PATIENCE, call.sampler.view()).await.ok()?.ok()?.snapshot)
+    Some(timeout(LAG_TIMEOUT, call.sampler.view()).await.ok()?.ok()?.snapshot)
 }
 
 fn sink_group<'a>(info: &Value, snapshot: Option<&'a Snapshot>) -> Option<&'a Group> {
@@ -69,7 +69,7 @@ fn sink_group<'a>(info: &Value, snapshot: Option<&'a Snapshot>) -> Option<&'a Gr
 /// Returns the last non-fatal error of a connector or task. Only ottla's workers report it.
 fn last_error(part: &Value) -> Option<Value> {
     let error = &part["last_error"];
-    Some(json!({"message": without_logins(error["message"].as_str()?), "timeMs": error["timestamp"].as_i64()?}))
+    Some(json!({"message": mask_url_passwords(error["message"].as_str()?), "timeMs": error["timestamp"].as_i64()?}))
 }
 
 /// Extracts a task's counters from `GET /progress`, which only ottla's workers have.
@@ -82,7 +82,7 @@ fn task_progress(numbers: &Value) -> Value {
 }
 
 async fn row(call: &Call, info: &Value, status: &Value, progress: &Value, snapshot: Option<&Snapshot>) -> Value {
-    let trace = |part: &Value| part["trace"].as_str().map(without_logins);
+    let trace = |part: &Value| part["trace"].as_str().map(mask_url_passwords);
     let task = |it: &Value| {
         let (worker, progress) = (text_in(&it["worker_id"]), task_progress(&progress[text_in(&info["name"])][it["id"].to_string()]));
         json!({"id": it["id"], "state": it["state"], "worker": worker, "trace": trace(it), "lastError": last_error(it), "progress": progress})
@@ -102,13 +102,13 @@ fn ledger_entry(it: &Value) -> Value {
     let sighting = |it: &Value| json!({"offset": it["offset"].as_str(), "timeMs": it["timestamp"].as_i64().unwrap_or_default()});
     json!({
         "table": text_in(&it["table"]), "column": it["column"].as_str(), "count": long(it["count"].as_i64()),
-        "problem": without_logins(text_in(&it["problem"])), "cure": without_logins(text_in(&it["cure"])),
+        "problem": mask_url_passwords(text_in(&it["problem"])), "cure": mask_url_passwords(text_in(&it["cure"])),
         "first": sighting(&it["first"]), "last": sighting(&it["last"]),
     })
 }
 
 fn table_snapshot(it: &Value) -> Value {
-    let error = it["error"].as_str().map(without_logins);
+    let error = it["error"].as_str().map(mask_url_passwords);
     json!({"table": text_in(&it["table"]), "state": text_in(&it["state"]), "rows": long(it["rows"].as_i64()), "error": error})
 }
 
@@ -128,11 +128,11 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
     }
     let page = list::page(call, all.iter().collect(), |both, field| {
         Some(match field {
-            "name" | "type" => Key::Text(text_in(&both["info"][field])),
-            "class" => Key::Text(text_in(&both["info"]["config"][CLASS])),
-            "state" => Key::Text(state_of(&both["status"])),
-            "tasks" => Key::count(items_in(&both["status"]["tasks"]).len()),
-            "lag" => Key::of(both["lag"].as_f64()),
+            "name" | "type" => SortKey::Text(text_in(&both["info"][field])),
+            "class" => SortKey::Text(text_in(&both["info"]["config"][CLASS])),
+            "state" => SortKey::Text(state_of(&both["status"])),
+            "tasks" => SortKey::count(items_in(&both["status"]["tasks"]).len()),
+            "lag" => SortKey::of(both["lag"].as_f64()),
             _ => return None,
         })
     })?;
@@ -157,7 +157,7 @@ impl Secrets {
     fn shown(&self, name: &str, value: &str) -> Option<String> {
         let is_secret =
             (self.0.contains(name) || is_named_as_secret(name)) && !value.trim().is_empty() && !has_only_references(name, value);
-        (!is_secret && value != HIDDEN).then(|| without_logins(value))
+        (!is_secret && value != HIDDEN).then(|| mask_url_passwords(value))
     }
 
     fn text(&self, name: &str, value: &Value) -> String {
@@ -184,7 +184,7 @@ pub(crate) async fn one(call: &Call) -> Result<Value> {
         let shown = secrets.shown(name, text_in(value));
         json!({"name": name, "isSecret": shown.is_none(), "value": shown})
     });
-    let offset = |it: &Value| json!({"partition": without_logins(&it["partition"].to_string()), "offset": it["offset"].to_string()});
+    let offset = |it: &Value| json!({"partition": mask_url_passwords(&it["partition"].to_string()), "offset": it["offset"].to_string()});
     Ok(json!({
         "connector": row(call, &info, &status, &progress.unwrap_or_default(), snapshot.as_deref()).await, "config": config.collect::<Value>(),
         "topics": items_in(&topics[name]["topics"]), "group": (info["type"] == "sink").then(|| group_of(&info)),
@@ -235,7 +235,7 @@ impl Edit {
         let is_kept_secret = |(name, value): &(&String, &Value)| !changes.contains_key(*name) && secrets.text(name, value).contains(HIDDEN);
         let moves = |name: &&String| {
             old.get(*name) != config.get(*name)
-                && [old.get(*name), config.get(*name)].iter().flatten().any(|it| says_where(name, text_in(it)))
+                && [old.get(*name), config.get(*name)].iter().flatten().any(|it| is_connection_key(name, text_in(it)))
         };
         if let Some(((secret, _), address)) = old.iter().find(is_kept_secret).zip(changes.keys().find(moves)) {
             let problem = Cause::Invalid.because(format!("with another '{address}', the stored '{secret}' could reach another server"));
@@ -249,7 +249,7 @@ impl Edit {
     fn errors(&self) -> Vec<(&str, String)> {
         let mut errors = Vec::new();
         for value in items_in(&self.checked["configs"]).iter().map(|key| &key["value"]) {
-            errors.extend(items_in(&value["errors"]).iter().map(|error| (text_in(&value["name"]), without_logins(text_in(error)))));
+            errors.extend(items_in(&value["errors"]).iter().map(|error| (text_in(&value["name"]), mask_url_passwords(text_in(error)))));
         }
         errors
     }
@@ -268,7 +268,7 @@ pub(crate) async fn validate(call: &Call) -> Result<Value> {
 }
 
 /// Returns a warning if the connector is paused or stopped, which only resuming ends.
-async fn stays_idle(call: &Call, rest: &Rest) -> Result<Option<String>> {
+async fn paused_warning(call: &Call, rest: &Rest) -> Result<Option<String>> {
     let status = rest.get(&path_of(call, "/status")?).await.unwrap_or_default();
     let state = text_in(&status["connector"]["state"]);
     Ok(matches!(state, "PAUSED" | "STOPPED").then(|| format!("It stays {} until you resume it", state.to_lowercase())))
@@ -296,7 +296,7 @@ pub(crate) async fn configure(call: &Call) -> Result<Plan<'_>> {
         true => format!("Connector '{name}' will be created, and will start."),
         false => format!("Connector '{name}' will restart with a new {}.", changed.join(", ")),
     };
-    let idle = if is_new { None } else { stays_idle(call, rest).await? };
+    let idle = if is_new { None } else { paused_warning(call, rest).await? };
     let apply = async move {
         match is_new {
             true => changing.send(Method::POST, "/connectors", Some(&json!({"name": name, "config": config}))).await?,
@@ -327,7 +327,7 @@ pub(crate) async fn control(call: &Call) -> Result<Plan<'_>> {
         None => (format!("Connector '{name}'"), command(call, rest, &format!("{action} {}", shell_word(name)))),
     };
     let effect = format!("{what} will be {done}.");
-    let idle = if action == "restart" { stays_idle(call, rest).await? } else { None };
+    let idle = if action == "restart" { paused_warning(call, rest).await? } else { None };
     let apply = async move { changing.send(method, &path, None).await.map(|_| format!("{what} was {done}.")) };
     Ok(Plan::new(effect, command, Box::pin(apply))
         .warn(idle)
@@ -346,16 +346,16 @@ async fn queue(call: &Call, rest: &Rest) -> Result<Queue> {
     Ok(Queue::of(&info, admin.clone(), consumer).await?)
 }
 
-async fn in_time<T>(work: impl Future<Output = anyhow::Result<T>>) -> Result<T> {
+async fn with_timeout<T>(work: impl Future<Output = anyhow::Result<T>>) -> Result<T> {
     let late = |_| Cause::Limit.because("the dead letters take more than a minute to read").advise("use 'ottla connect dead-letters'");
     Ok(timeout(DEAD_LETTER_TIME, work).await.map_err(late)??)
 }
 
 pub(crate) async fn dead_letters(call: &Call) -> Result<Value> {
     let mut queue = queue(call, call.clients().connect().await?).await?;
-    let causes = in_time(causes(&mut queue, true)).await?;
+    let causes = with_timeout(causes(&mut queue, true)).await?;
     let rows = causes.iter().map(|it| {
-        let message = without_logins(&it.message);
+        let message = mask_url_passwords(&it.message);
         json!({
             "cause": message, "stage": it.stage, "message": message, "count": it.count, "firstTime": long(it.times.0), "lastTime": long(it.times.1),
             "example": {"topic": queue.topic, "partition": it.partition, "offset": long(it.offset)},
@@ -373,8 +373,8 @@ pub(crate) async fn replay(call: &Call) -> Result<Plan<'_>> {
         *end = call.pinned(partition, *end)?.unwrap_or(0);
     }
     let shown = waiting.ends.clone().into_iter().collect();
-    let mut resending = in_time(Resending::plan(waiting)).await?;
-    let total = |resending: &Resending| counted(resending.counts().iter().map(|(_, count)| count).sum::<u64>(), "dead letter");
+    let mut resending = with_timeout(ResendJob::plan(waiting)).await?;
+    let total = |resending: &ResendJob| pluralize(resending.counts().iter().map(|(_, count)| count).sum::<u64>(), "dead letter");
     let (counts, warnings, has_duplicates) = (resending.counts(), resending.warnings(), resending.has_duplicates());
     if let (true, Some(unsendable)) = (counts.is_empty(), warnings.first()) {
         return Err(Cause::Failed.because(unsendable.clone()));
@@ -383,7 +383,7 @@ pub(crate) async fn replay(call: &Call) -> Result<Plan<'_>> {
         return Err(Cause::NotFound.because(format!("'{name}' has no pending dead letters")).advise("all were sent back"));
     }
     for (topic, _) in &counts {
-        kept::guard(call, topic, Touch::Write).await?;
+        internal_topics::guard(call, topic, TopicAction::Write).await?;
     }
     let words = format!("resend {}{}", shell_word(name), if has_duplicates { " --allow-duplicates" } else { "" });
     let (effect, command) =

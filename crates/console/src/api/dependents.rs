@@ -15,8 +15,8 @@ use crate::call::Call;
 use crate::fields::{Fields, items_in, text_in};
 use crate::problem::{Cause, Result};
 
-const PATIENCE: Duration = Duration::from_secs(8);
-const AT_ONCE: usize = 8;
+const TIMEOUT: Duration = Duration::from_secs(8);
+const CONCURRENCY: usize = 8;
 const MAX_NAMES: usize = 10;
 /// The keys in which the usual source connectors name their topic.
 const TOPIC_KEYS: [&str; 3] = ["topic", "topics", "kafka.topic"];
@@ -52,7 +52,7 @@ async fn connectors(call: &Call, topic: &str) -> Result<Vec<String>> {
     let all = rest.get("/connectors?expand=info").await?;
     let infos: Vec<&Value> = all.as_object().into_iter().flatten().map(|(_, it)| &it["info"]).collect();
     let (mut readers, mut writers, mut queues, mut unknown) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    for some in infos.chunks(AT_ONCE) {
+    for some in infos.chunks(CONCURRENCY) {
         // A worker remembers the topics that a connector has used, which its config may not show.
         let ask = async |info: &Value| rest.get(&format!("/connectors/{}/topics", encoded(text_in(&info["name"])))).await;
         for (info, used) in some.iter().zip(join_all(some.iter().copied().map(&ask)).await) {
@@ -96,7 +96,7 @@ async fn sql(call: &Call, topic: &str) -> Result<Vec<String>> {
 }
 
 async fn or_warning(what: &str, topic: &str, asking: impl Future<Output = Result<Vec<String>>>) -> Vec<String> {
-    match timeout(PATIENCE, asking).await.unwrap_or_else(|_| Err(Cause::Unreachable.because("there was no answer in time"))) {
+    match timeout(TIMEOUT, asking).await.unwrap_or_else(|_| Err(Cause::Unreachable.because("there was no answer in time"))) {
         Ok(sentences) => sentences,
         Err(problem) if problem.cause == Cause::Absent => Vec::new(),
         Err(problem) => vec![problem.of(&format!("it is not known which {what} depend on '{topic}'")).message],

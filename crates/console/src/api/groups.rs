@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::fields::{Fields, long, wrong};
-use crate::list::{self, Key};
-use crate::plan::{Plan, counted, flag, joined};
+use crate::list::{self, SortKey};
+use crate::plan::{Plan, pluralize, flag, joined};
 use crate::problem::{Cause, Problem, Result, all, only};
 use crate::snapshot::Group;
 
@@ -22,18 +22,18 @@ use crate::snapshot::Group;
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(100);
 const LOOKUP_BYTES: usize = 16 << 20;
 
-fn key<'a>(group: &'a Group, field: &str) -> Option<Key<'a>> {
+fn key<'a>(group: &'a Group, field: &str) -> Option<SortKey<'a>> {
     Some(match field {
-        "name" => Key::Text(&group.name),
-        "type" => Key::Text(group.kind_name()),
-        "protocol" => Key::Text(&group.protocol),
-        "state" => Key::Text(group.label()),
-        "members" => group.members.as_ref().map_or(Key::Unknown, |members| Key::count(members.len())),
-        "topics" => group.topics().next().map_or(Key::Unknown, Key::Text),
-        "lag" => Key::of(group.lag().map(|lag| lag as f64)),
-        "lagSeconds" => Key::of(group.seconds.last()),
-        "catchUpSeconds" => Key::of(group.catch_up_seconds()),
-        "rate" => Key::of(group.rates().consumed_per_second),
+        "name" => SortKey::Text(&group.name),
+        "type" => SortKey::Text(group.kind_name()),
+        "protocol" => SortKey::Text(&group.protocol),
+        "state" => SortKey::Text(group.label()),
+        "members" => group.members.as_ref().map_or(SortKey::Unknown, |members| SortKey::count(members.len())),
+        "topics" => group.topics().next().map_or(SortKey::Unknown, SortKey::Text),
+        "lag" => SortKey::of(group.lag().map(|lag| lag as f64)),
+        "lagSeconds" => SortKey::of(group.seconds.last()),
+        "catchUpSeconds" => SortKey::of(group.catch_up_seconds()),
+        "rate" => SortKey::of(group.rates().consumed_per_second),
         _ => return None,
     })
 }
@@ -151,7 +151,7 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
     let [skipped, repeated] = [1, -1].map(|sign: i64| shifts().map(|shift| shift.saturating_mul(sign).max(0)).fold(0, i64::saturating_add));
     let warnings = [(skipped, "will never be read"), (repeated, "will be read again")];
     let warnings =
-        warnings.into_iter().filter(|(count, _)| *count > 0).map(|(count, fate)| format!("At most {} {fate}", counted(count, "record")));
+        warnings.into_iter().filter(|(count, _)| *count > 0).map(|(count, outcome)| format!("At most {} {outcome}", pluralize(count, "record")));
     let forgets = (kind == GroupType::Share).then_some("All records from the new offsets on are delivered again, also acknowledged ones");
     let keeps_state = (kind == GroupType::Streams && repeated > 0).then_some(
         "The application keeps its state, so its counts and sums get these records twice; kafka-streams-application-reset resets that \
@@ -159,7 +159,7 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
     );
     let now = |partition| old.get(partition).map(i64::to_string).unwrap_or_default();
     let rows = new.iter().map(|(it, offset)| vec![it.topic.clone(), it.partition.to_string(), now(it), offset.to_string()]).collect();
-    let count = counted(new.len(), "partition");
+    let count = pluralize(new.len(), "partition");
     let effect = format!("Group '{name}' will get new offsets in {count}.");
     let apply = async move {
         all(match kind {

@@ -6,7 +6,7 @@ pub(crate) mod configs;
 pub(crate) mod connect;
 mod dependents;
 pub(crate) mod groups;
-mod kept;
+mod internal_topics;
 pub(crate) mod overview;
 pub(crate) mod produce;
 pub(crate) mod records;

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::call::Call;
 use crate::fields::{Fields, items_in, text_in};
-use crate::plan::counted;
+use crate::plan::pluralize;
 use crate::problem::{Result, sentence};
 use crate::snapshot::{Group, Snapshot, Topic};
 use crate::work::now_ms;
@@ -19,7 +19,7 @@ const MAX_LINKS: usize = 10;
 const MAX_HITS: usize = 30;
 const TOP: usize = 5;
 /// Keeps a slow service from delaying the results that the snapshot already has.
-const SERVICE_PATIENCE: Duration = Duration::from_secs(1);
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Twice a task's default maximum retry backoff.
 const RECENT_ERROR_MS: i64 = 120_000;
 /// From the best to the worst, as in `ottla health`.
@@ -63,7 +63,7 @@ fn of_health(check: &Value) -> Value {
 fn finding(severity: &str, page: &str, names: &[&str], [state, advice]: [&str; 2]) -> Option<Value> {
     let more = if names.len() > 3 { format!(" and {} more", names.len() - 3) } else { String::new() };
     let named: Vec<String> = names.iter().take(3).map(ottla_cli::exit::excerpt).collect();
-    let message = format!("{} {state}: {}{more}.", counted(names.len(), page), named.join(", "));
+    let message = format!("{} {state}: {}{more}.", pluralize(names.len(), page), named.join(", "));
     let links: Value = names.iter().take(MAX_LINKS).map(|name| link(page, name)).collect();
     (!names.is_empty()).then(|| json!({"severity": severity, "message": message, "advice": advice, "links": links}))
 }
@@ -79,7 +79,7 @@ fn check(page: &str, total: usize, names: &[&str], [state, advice]: [&str; 2], n
         "unknown"
     };
     let summary =
-        (status == "ok").then(|| if total == 0 { "none exists yet".to_owned() } else { format!("{}, none {state}", counted(total, page)) });
+        (status == "ok").then(|| if total == 0 { "none exists yet".to_owned() } else { format!("{}, none {state}", pluralize(total, page)) });
     json!({"name": format!("{page}s"), "status": status, "summary": summary, "findings": Vec::from_iter(finding), "notChecked": not_checked})
 }
 
@@ -101,7 +101,7 @@ fn groups_check(snapshot: &Snapshot) -> Value {
     if snapshot.times.is_empty() {
         not_checked.push("Their offsets are being read.".to_owned());
     } else if in_doubt > 0 {
-        not_checked.push(format!("{} with lag may be stalled. It takes up to a minute to tell.", counted(in_doubt, "group")));
+        not_checked.push(format!("{} with lag may be stalled. It takes up to a minute to tell.", pluralize(in_doubt, "group")));
     }
     let mut check = check("group", own_groups(snapshot), &stalled, ["stalled", advice], not_checked);
     let words = ["stopped, with unread records", "Restart the application, or delete the group if it is no longer needed."];
@@ -129,7 +129,7 @@ fn add_warning(check: &mut Value, warning: Option<Value>) {
 }
 
 /// Returns whether a connector may be stuck without having failed: retrying, or `UNASSIGNED`.
-fn is_in_trouble(status: &Value) -> bool {
+fn is_degraded(status: &Value) -> bool {
     let parts = items_in(&status["tasks"]).iter().chain([&status["connector"]]);
     match state_of(status) {
         "UNASSIGNED" => true,
@@ -139,7 +139,7 @@ fn is_in_trouble(status: &Value) -> bool {
 }
 
 async fn connectors_check(call: &Call) -> Value {
-    let asked = timeout(SERVICE_PATIENCE, async { call.clients().connect().await?.get("/connectors?expand=status").await }).await;
+    let asked = timeout(SERVICE_TIMEOUT, async { call.clients().connect().await?.get("/connectors?expand=status").await }).await;
     let asked =
         asked.map_or_else(|_| Err("Kafka Connect has not answered in time.".to_owned()), |asked| asked.map_err(|problem| problem.message));
     let all = asked.as_ref().ok().and_then(Value::as_object).into_iter().flatten();
@@ -150,7 +150,7 @@ async fn connectors_check(call: &Call) -> Value {
     } else {
         "Read their traces, remove the causes, and restart them."
     };
-    let troubled: Vec<&str> = all.clone().filter(|(_, it)| is_in_trouble(&it["status"])).map(|(name, _)| name.as_str()).collect();
+    let troubled: Vec<&str> = all.clone().filter(|(_, it)| is_degraded(&it["status"])).map(|(name, _)| name.as_str()).collect();
     let differing: Vec<&str> = all.clone().filter(|(_, it)| !ledger_of(&it["status"]).is_empty()).map(|(name, _)| name.as_str()).collect();
     let mut check = check("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect());
     let words = ["unassigned, or with an error in the last 2 minutes", "Look at the tasks and their last errors."];
@@ -198,8 +198,8 @@ pub(crate) async fn overview(call: &Call) -> Result<Value> {
 
 pub(crate) async fn find(call: &Call) -> Result<Value> {
     let (text, clients) = (call.text("text")?.trim().to_lowercase(), call.clients());
-    let subjects = timeout(SERVICE_PATIENCE, async { clients.registry().ok()?.subjects(None, false).await.ok() });
-    let connectors = timeout(SERVICE_PATIENCE, async { clients.connect().await.ok()?.get("/connectors").await.ok() });
+    let subjects = timeout(SERVICE_TIMEOUT, async { clients.registry().ok()?.subjects(None, false).await.ok() });
+    let connectors = timeout(SERVICE_TIMEOUT, async { clients.connect().await.ok()?.get("/connectors").await.ok() });
     let (view, subjects, connectors) = tokio::join!(call.sampler.view(), subjects, connectors);
     let (snapshot, subjects, connectors) =
         (view?.snapshot, subjects.ok().flatten().unwrap_or_default(), connectors.ok().flatten().unwrap_or_default());

@@ -7,22 +7,22 @@ use ottla_cli::exit::Failure;
 use ottla_client::{ProducerRecord, RecordHeader};
 use ottla_record_tools::console_producer::read_all;
 use ottla_record_tools::record_json::RecordRead;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::connect_records;
 use serde_json::{Value, json};
 
-use super::kept::{self, Touch};
+use super::internal_topics::{self, TopicAction};
 use crate::call::Call;
 use crate::fields::{Fields, wrong};
-use crate::plan::{Plan, counted, flag};
+use crate::plan::{Plan, pluralize, flag};
 use crate::problem::{Cause, Problem, Result};
-use crate::records::fetch::{self, Fate};
+use crate::records::fetch::{self, TxnOutcome};
 use crate::records::formats::Format;
 use crate::records::losses::{self, Comparison};
-use crate::records::order::{in_order_of_time, order_spread_keys};
+use crate::records::order::{merge_by_timestamp, order_spread_keys};
 use crate::records::placement::Placement;
 use crate::records::secrets;
-use crate::records::typed::{self, Typed, part_of, replace};
+use crate::records::typed::{self, PartSchema, part_of, replace};
 
 const MAX_IMPORTED: usize = 100_000;
 /// The maximum record size to include in the equivalent CLI command.
@@ -32,12 +32,12 @@ const JSON_INPUT: &str = " --input json";
 /// Tells the page whether the topic's keys and values have a schema.
 pub(crate) async fn subjects(call: &Call) -> Result<Value> {
     let topic = call.topic(call.name("topic")?).await?;
-    let [key, value] = Typed::of(call, &topic.name).await.map(|it| it.latest.map(|latest| latest.map(|_| it.subject)));
+    let [key, value] = PartSchema::of(call, &topic.name).await.map(|it| it.latest.map(|latest| latest.map(|_| it.subject)));
     Ok(json!({"key": key?, "value": value?}))
 }
 
 /// Encodes the request's `key` or `value`. `original` is the record that is being edited.
-async fn part(call: &Call, typed: &Typed<'_>, original: Option<&RecordRead>) -> Result<Option<Bytes>> {
+async fn part(call: &Call, typed: &PartSchema<'_>, original: Option<&RecordRead>) -> Result<Option<Bytes>> {
     let (field, input) = (typed.part.name(), call.value(typed.part.name()));
     if input.is_null() {
         return Ok(None);
@@ -54,7 +54,7 @@ async fn part(call: &Call, typed: &Typed<'_>, original: Option<&RecordRead>) -> 
         && let Some(writer) = typed.writer_like(&original.headers, bytes).await?
     {
         let encoded = writer.encode_typed(typed.part, text).map(Some);
-        let is_foreign = typed.misfits(std::slice::from_ref(original)).await? > 0;
+        let is_foreign = typed.count_mismatches(std::slice::from_ref(original)).await? > 0;
         if !typed.has_schema() || (encoded.is_ok() && !is_foreign) {
             return encoded;
         }
@@ -123,7 +123,7 @@ fn command(call: &Call, topic: &str, records: &[RecordRead]) -> String {
     }
 }
 
-enum Origin {
+enum RecordSource {
     Typed,
     /// A copy, with the original's partition if topic and key are unchanged.
     Copy(Option<i32>),
@@ -135,22 +135,22 @@ enum Origin {
 async fn plan<'a>(
     call: &'a Call,
     topic: &'a str,
-    parts: &[Typed<'_>; 2],
+    parts: &[PartSchema<'_>; 2],
     records: Vec<RecordRead>,
     what: &str,
-    origin: Origin,
+    origin: RecordSource,
 ) -> Result<Plan<'a>> {
     let (home, import) = match origin {
-        Origin::Typed => (None, None),
-        Origin::Copy(home) => (home, None),
-        Origin::File(command) => (None, Some(command)),
+        RecordSource::Typed => (None, None),
+        RecordSource::Copy(home) => (home, None),
+        RecordSource::File(command) => (None, Some(command)),
     };
     // An empty or unreadable Connect config topic can be detected only from the new records.
     let may_configure = |it: &RecordRead| Some(connect_records::may_configure(it.key.as_deref()?, it.value.as_deref()?));
     if records.iter().any(|record| may_configure(record) == Some(true)) {
         call.clients().require_connectors_allowed()?;
     }
-    let (metadata, keeper) = (call.topic(topic).await?, kept::guard(call, topic, Touch::Write).await?);
+    let (metadata, keeper) = (call.topic(topic).await?, internal_topics::guard(call, topic, TopicAction::Write).await?);
     if let Some(partition) = records.iter().filter_map(|record| record.partition).find(|it| metadata.partition(*it).is_none()) {
         return Err(Cause::Invalid
             .because(format!("topic '{topic}' has no partition {partition}"))
@@ -202,13 +202,13 @@ async fn write(call: &Call, topic: &str, records: Vec<RecordRead>) -> Result<Str
         (Some(problem), []) => Err(problem),
         (Some(problem), _) => Err(problem.of(&format!("only {} of {} records were written", stored.len(), records.len()))),
         (None, [(partition, Some(offset))]) => Ok(format!("The record is at offset {offset} of partition {partition}.")),
-        (None, _) => Ok(format!("{} were written to topic '{topic}'.", counted(stored.len(), "record"))),
+        (None, _) => Ok(format!("{} were written to topic '{topic}'.", pluralize(stored.len(), "record"))),
     }
 }
 
 pub(crate) async fn one(call: &Call) -> Result<Plan<'_>> {
     let topic = call.name("topic")?;
-    let parts = Typed::of(call, topic).await;
+    let parts = PartSchema::of(call, topic).await;
     let record = RecordRead {
         partition: call.maybe_int("partition")?,
         headers: headers(call, &[])?,
@@ -216,13 +216,13 @@ pub(crate) async fn one(call: &Call) -> Result<Plan<'_>> {
         value: part(call, &parts[1], None).await?,
         ..RecordRead::default()
     };
-    plan(call, topic, &parts, vec![record], "One record", Origin::Typed).await
+    plan(call, topic, &parts, vec![record], "One record", RecordSource::Typed).await
 }
 
 /// Re-encodes a key or value with the target topic's latest schema, if needed and possible.
-async fn converted(typed: &Typed<'_>, record: &RecordRead) -> Result<Option<Bytes>> {
+async fn converted(typed: &PartSchema<'_>, record: &RecordRead) -> Result<Option<Bytes>> {
     let Some(bytes) = part_of(record, typed.part).filter(|_| typed.has_schema()) else { return Ok(None) };
-    if typed.misfits(std::slice::from_ref(record)).await? == 0 {
+    if typed.count_mismatches(std::slice::from_ref(record)).await? == 0 {
         return Ok(None);
     }
     let (json, writer) = (typed.decoded(record).await, typed.writer().await?);
@@ -232,13 +232,13 @@ async fn converted(typed: &Typed<'_>, record: &RecordRead) -> Result<Option<Byte
 /// Copies a record with any edits. It gets a new timestamp, or retention would treat it as old.
 pub(crate) async fn resend(call: &Call) -> Result<Plan<'_>> {
     let (from, partition, offset) = (call.name("topic")?, call.int("partition")?, call.offset("offset")?);
-    let (read, fate) = fetch::exactly(call.admin().await?, &*call.topic(from).await?, partition, offset).await?;
+    let (read, outcome) = fetch::record_at(call.admin().await?, &*call.topic(from).await?, partition, offset).await?;
     if secrets::hidden(&read).is_some() {
-        return Err(secrets::not_copied(&read));
+        return Err(secrets::copy_denied(&read));
     }
     let (to, keeps_bytes) = (call.maybe_name("to")?.unwrap_or(from), call.flag("keepsBytes")?);
     let original = RecordRead { headers: read.headers, key: read.key, value: read.value, ..RecordRead::default() };
-    let (parts, mut record, mut warnings) = (Typed::of(call, to).await, original.clone(), Vec::new());
+    let (parts, mut record, mut warnings) = (PartSchema::of(call, to).await, original.clone(), Vec::new());
     if !call.value("headers").is_null() {
         record.headers = headers(call, &original.headers)?;
     }
@@ -262,11 +262,11 @@ pub(crate) async fn resend(call: &Call) -> Result<Plan<'_>> {
     let home = (to == from && record.key == original.key).then_some(partition);
     record.partition = home.filter(|_| record.key.is_none());
     let others = [
-        matches!(fate, Fate::Aborted | Fate::Open).then_some("Its transaction was not committed, but all consumers will get the copy"),
+        matches!(outcome, TxnOutcome::Aborted | TxnOutcome::Open).then_some("Its transaction was not committed, but all consumers will get the copy"),
         record.key.is_some().then_some("The copy becomes the latest record of its key"),
     ];
     let what = format!("{copy} of the record at offset {offset} of {from}-{partition}");
-    Ok(plan(call, to, &parts, vec![record], &what, Origin::Copy(home))
+    Ok(plan(call, to, &parts, vec![record], &what, RecordSource::Copy(home))
         .await?
         .warn(warnings)
         .warn(others.into_iter().flatten())
@@ -275,13 +275,13 @@ pub(crate) async fn resend(call: &Call) -> Result<Plan<'_>> {
 
 pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
     let (topic, keeps_partitions, keeps_bytes) = (call.name("topic")?, call.flag("keepsPartitions")?, call.flag("keepsBytes")?);
-    let parts = Typed::of(call, topic).await;
+    let parts = PartSchema::of(call, topic).await;
     let read = read_all(call.text("lines")?, MAX_IMPORTED, parts.each_ref().map(|it| it.has_schema() && !keeps_bytes));
     let (mut records, are_json): (Vec<_>, Vec<_>) = read.map_err(import_problem)?.into_iter().unzip();
     if records.is_empty() {
         return Err(Cause::Invalid.because("the file has no records").advise("choose a file that was exported"));
     }
-    let (mut command, mut what) = (producer_command(call, topic, JSON_INPUT), counted(records.len(), "record"));
+    let (mut command, mut what) = (producer_command(call, topic, JSON_INPUT), pluralize(records.len(), "record"));
     let (mut subjects, mut warnings, is_preview) = (Vec::new(), Vec::new(), call.flag("preview")?);
     for (at, typed) in parts.iter().enumerate() {
         let is_json = |(number, record): &(usize, &mut RecordRead)| are_json[*number][at] && part_of(record, typed.part).is_some();
@@ -289,7 +289,7 @@ pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
         if to_encode.peek().is_none() {
             continue;
         }
-        let (writer, Typed { part, subject, .. }) = (typed.writer().await?, typed);
+        let (writer, PartSchema { part, subject, .. }) = (typed.writer().await?, typed);
         let (mut comparison, mut rounded) = (Comparison::new(typed), None);
         for (number, record) in to_encode {
             let misfit = |problem: Problem| {
@@ -316,16 +316,16 @@ pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
     }
     command += if keeps_partitions { " < records.jsonl" } else { " --repartition < records.jsonl" };
     if !keeps_partitions {
-        in_order_of_time(&mut records, |record| (record.partition, record.timestamp));
+        merge_by_timestamp(&mut records, |record| (record.partition, record.timestamp));
         let spread = order_spread_keys(&mut records);
         warnings.extend((spread > 0).then(|| {
             let risk = "Their times decide which record of a key is the last. To have them as they were, keep the partitions";
-            format!("The file has {} in several partitions. {risk}", counted(spread, "key"))
+            format!("The file has {} in several partitions. {risk}", pluralize(spread, "key"))
         }));
         records.iter_mut().for_each(|record| record.partition = None);
     }
     let has_times = records.iter().any(|record| record.timestamp.is_some());
-    Ok(plan(call, topic, &parts, records, &what, Origin::File(command))
+    Ok(plan(call, topic, &parts, records, &what, RecordSource::File(command))
         .await?
         .warn(warnings)
         .warn(has_times.then_some("The records keep their timestamps, by which retention deletes them")))

@@ -15,11 +15,11 @@ use crate::fields::{Fields, long, wrong};
 use crate::list::{DEFAULT_ROWS, MAX_ROWS};
 use crate::problem::{Cause, Result};
 use crate::records::csv;
-use crate::records::fetch::{self, Bounds, Fate, Wanted};
-use crate::records::judge::{Export, Judge};
+use crate::records::fetch::{self, Bounds, TxnOutcome, FetchSpec};
+use crate::records::matcher::{ExportFormat, Matcher};
 use crate::records::scan::{Row, Scan};
 
-const TICK: Duration = Duration::from_millis(200);
+const EVENT_INTERVAL: Duration = Duration::from_millis(200);
 /// After this time a scan ends with its cursor, and a table or an export fails.
 const MAX_TIME: Duration = Duration::from_secs(120);
 /// The maximum number of records that the live view sends per second and per event.
@@ -59,13 +59,13 @@ async fn open<'a>(call: &'a Call, topic: &'a TopicMetadata, limit: usize, is_com
     let mut scan = Scan::new(admin, topic, from == "newest", bounds, limit);
     scan.notes.extend(note);
     if let Some(cursor) = call.maybe_text("cursor")? {
-        scan.go_on(cursor)?;
+        scan.resume(cursor)?;
     }
     Ok(scan)
 }
 
 pub(crate) async fn scan(call: &Call, events: &Events) -> Result<()> {
-    let (mut judge, limit) = (Judge::read(call)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
+    let (mut judge, limit) = (Matcher::read(call)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
     let topic = call.topic(call.name("topic")?).await?;
     if call.maybe_text("from")? == Some("live") {
         return live(call, events, &topic, judge).await;
@@ -80,7 +80,7 @@ pub(crate) async fn scan(call: &Call, events: &Events) -> Result<()> {
             taken += 1;
         }
         let is_last = taken == limit || scan.is_over() || began.elapsed() > MAX_TIME;
-        if is_last || told.elapsed() > TICK {
+        if is_last || told.elapsed() > EVENT_INTERVAL {
             let notes = [scan.notes.clone(), if is_last { judge.remarks() } else { Vec::new() }].concat();
             let mut event = json!({"scanned": long(scan.scanned), "left": long(scan.left()), "skipped": "0", "cursor": scan.cursor()});
             (event["records"], event["covered"], event["notes"], event["isLast"]) =
@@ -96,12 +96,12 @@ pub(crate) async fn scan(call: &Call, events: &Events) -> Result<()> {
 }
 
 /// A token bucket that limits the live view's rows per second.
-struct Allowance {
+struct RowRateLimit {
     rows: f64,
     at: Instant,
 }
 
-impl Allowance {
+impl RowRateLimit {
     /// Deducts `sent` rows and returns how many may still be sent.
     fn after(&mut self, sent: usize) -> usize {
         let earned = std::mem::replace(&mut self.at, Instant::now()).elapsed().as_secs_f64() * LIVE_ROWS;
@@ -111,12 +111,12 @@ impl Allowance {
 }
 
 /// Tails the topic. Without a filter, it skips to the newest records if there are too many.
-async fn live(call: &Call, events: &Events, first: &TopicMetadata, mut judge: Judge) -> Result<()> {
+async fn live(call: &Call, events: &Events, first: &TopicMetadata, mut judge: Matcher) -> Result<()> {
     let (admin, chosen) = (call.admin().await?, call.maybe_int("partition")?);
     // For each partition, the offsets that were covered.
     let mut covered: BTreeMap<i32, std::ops::Range<i64>> = BTreeMap::new();
     let (mut scanned, mut skipped, mut told) = (0, 0, None::<Instant>);
-    let mut allowance = Allowance { rows: LIVE_ROWS, at: Instant::now() };
+    let mut allowance = RowRateLimit { rows: LIVE_ROWS, at: Instant::now() };
     for round in 1_u64.. {
         let began = Instant::now();
         if round % 10 == 0 {
@@ -152,7 +152,7 @@ async fn live(call: &Call, events: &Events, first: &TopicMetadata, mut judge: Ju
             let is_over = scan.is_over() || (is_backward && rows.len() == room);
             skipped += if is_over { scan.left() } else { 0 };
             // A quiet topic gets an event now and then, which keeps proxies from closing the stream.
-            let pause = if rows.is_empty() && scan.scanned == 0 { 25 * TICK } else { TICK / 2 };
+            let pause = if rows.is_empty() && scan.scanned == 0 { 25 * EVENT_INTERVAL } else { EVENT_INTERVAL / 2 };
             if (is_over && !rows.is_empty()) || ((is_over || !is_backward) && told.is_none_or(|told| told.elapsed() > pause)) {
                 let range = |(partition, it): (&i32, &std::ops::Range<i64>)| json!({"partition": partition, "from": long(it.start), "to": long(it.end)});
                 let mut event = json!({"scanned": long(scanned + scan.scanned), "skipped": long(skipped), "cursor": null, "isLast": false});
@@ -168,7 +168,7 @@ async fn live(call: &Call, events: &Events, first: &TopicMetadata, mut judge: Ju
             scan.read(&mut judge, None).await?;
         }
         scanned += scan.scanned;
-        tokio::time::sleep(TICK.saturating_sub(began.elapsed())).await;
+        tokio::time::sleep(EVENT_INTERVAL.saturating_sub(began.elapsed())).await;
     }
     Ok(())
 }
@@ -176,7 +176,7 @@ async fn live(call: &Call, events: &Events, first: &TopicMetadata, mut judge: Ju
 /// Compaction works within a partition, so a key that is in two has two rows.
 pub(crate) async fn table(call: &Call, events: &Events) -> Result<()> {
     let (first, limit) = (call.count("offset", 0, usize::MAX)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
-    let (mut judge, topic, admin) = (Judge::read(call)?, call.topic(call.name("topic")?).await?, call.admin().await?);
+    let (mut judge, topic, admin) = (Matcher::read(call)?, call.topic(call.name("topic")?).await?, call.admin().await?);
     let (mut bounds, note) = fetch::bounds(admin, &topic, None).await?;
     bounds.values_mut().for_each(|bounds| bounds.offsets.end = bounds.stable);
     let mut scan = Scan::new(admin, &topic, false, bounds, limit);
@@ -185,9 +185,9 @@ pub(crate) async fn table(call: &Call, events: &Events) -> Result<()> {
     let event = |scan: &Scan<'_>, keys: usize| json!({"records": [], "keys": keys, "scanned": long(scan.scanned), "left": long(scan.left()), "notes": scan.notes, "isLast": false});
     let (began, mut told) = (Instant::now(), Instant::now());
     while !scan.is_over() {
-        let mut observe = |record: &ConsumerRecord, fate: Fate, is_hit: bool| {
+        let mut observe = |record: &ConsumerRecord, outcome: TxnOutcome, is_hit: bool| {
             keyless |= record.key.is_none();
-            let Some(key) = record.key.as_deref().filter(|_| fate != Fate::Aborted && bytes <= MAX_TABLE_BYTES) else { return };
+            let Some(key) = record.key.as_deref().filter(|_| outcome != TxnOutcome::Aborted && bytes <= MAX_TABLE_BYTES) else { return };
             let (entry, size) = ((Box::from(key), record.partition), key.len() + KEY_OVERHEAD);
             if is_hit && record.value.is_some() {
                 bytes += if latest.insert(entry, record.offset).is_none() { size } else { 0 };
@@ -200,17 +200,17 @@ pub(crate) async fn table(call: &Call, events: &Events) -> Result<()> {
             let problem = Cause::Limit.because(format!("the topic is too large for a table: it has {} keys so far", latest.len()));
             return Err(problem.advise("add a filter, or search for one key among the newest records"));
         }
-        if told.elapsed() > TICK {
+        if told.elapsed() > EVENT_INTERVAL {
             events.send(event(&scan, latest.len())).await?;
             told = Instant::now();
         }
     }
     let mut rows = Vec::new();
     for (&(_, partition), &offset) in latest.iter().skip(first).take(limit) {
-        let (found, _) = fetch::first(admin.cluster(), &topic.name, Wanted { partition, offset, max_bytes: 1, is_stable: true }).await?;
+        let (found, _) = fetch::first(admin.cluster(), &topic.name, FetchSpec { partition, offset, max_bytes: 1, is_stable: true }).await?;
         // Compaction may have removed it for a newer record meanwhile.
-        if let Some((record, fate)) = found.filter(|(record, _)| record.offset == offset) {
-            rows.push(judge.row(&record, fate).await);
+        if let Some((record, outcome)) = found.filter(|(record, _)| record.offset == offset) {
+            rows.push(judge.row(&record, outcome).await);
         }
     }
     scan.notes.extend(judge.remarks());
@@ -221,21 +221,21 @@ pub(crate) async fn table(call: &Call, events: &Events) -> Result<()> {
 }
 
 pub(crate) async fn one(call: &Call) -> Result<Value> {
-    let (mut judge, topic) = (Judge::read(call)?, call.topic(call.name("topic")?).await?);
-    let (record, fate) = fetch::exactly(call.admin().await?, &topic, call.int("partition")?, call.offset("offset")?).await?;
-    Ok(judge.detail(&record, fate).await)
+    let (mut judge, topic) = (Matcher::read(call)?, call.topic(call.name("topic")?).await?);
+    let (record, outcome) = fetch::record_at(call.admin().await?, &topic, call.int("partition")?, call.offset("offset")?).await?;
+    Ok(judge.detail(&record, outcome).await)
 }
 
 /// Exports records. Fails instead of returning a silently incomplete file.
 pub(crate) async fn export(call: &Call) -> Result<Download> {
-    let (mut judge, limit) = (Judge::read(call)?, call.count("limit", MAX_EXPORTED, MAX_EXPORTED)?);
+    let (mut judge, limit) = (Matcher::read(call)?, call.count("limit", MAX_EXPORTED, MAX_EXPORTED)?);
     if call.maybe_text("from")? == Some("live") {
         return Err(wrong("from", "newest, oldest, offset or time in an export"));
     }
     let (export, ending, heading) = match call.choice("as", &["stored", "decoded", "csv"])? {
-        "stored" => (Export::Stored, "jsonl", ""),
-        "decoded" => (Export::Decoded, "decoded.jsonl", ""),
-        _ => (Export::Csv, "csv", csv::HEADING),
+        "stored" => (ExportFormat::Stored, "jsonl", ""),
+        "decoded" => (ExportFormat::Decoded, "decoded.jsonl", ""),
+        _ => (ExportFormat::Csv, "csv", csv::HEADING),
     };
     judge.export = Some(export);
     let topic = call.topic(call.name("topic")?).await?;
@@ -257,7 +257,7 @@ pub(crate) async fn export(call: &Call) -> Result<Download> {
     rows.truncate(rows.len() - usize::from(is_too_large));
     // An import must write the records of a key in their order.
     rows.shared_sort_by_key(|row| (row.partition, row.offset));
-    crate::records::order::in_order_of_time(&mut rows, |row| (Some(row.partition), Some(row.time)));
+    crate::records::order::merge_by_timestamp(&mut rows, |row| (Some(row.partition), Some(row.time)));
     let content = [heading].into_iter().chain(rows.iter().map(|row| row.text.as_str())).collect::<String>().into_bytes();
     let undecoded = rows.iter().filter(|row| judge.undecoded.contains(&(row.partition, row.offset))).count();
     Ok(Download {

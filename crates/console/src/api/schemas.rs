@@ -3,27 +3,27 @@
 use futures_util::future::join_all;
 use ottla_schema::SchemaType;
 use ottla_schema::compatibility::Level;
-use ottla_serdes::internal::{LocalSchema, Publication, Reference, Version};
+use ottla_serdes::internal::{LocalSchema, PublishMode, Reference, Version};
 use ottla_tools::internal::{SchemaVerdict, assess_schema, level_of_subject, schema_deletion, schema_diff};
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::fields::{Fields, wrong};
-use crate::list::{self, Key};
+use crate::list::{self, SortKey};
 use crate::plan::{Plan, flag};
 use crate::problem::{Cause, Result};
 
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 
 pub(crate) async fn list(call: &Call) -> Result<Value> {
     let registry = call.clients().registry()?;
     let mut names = registry.subjects(None, false).await?;
     names.shared_sort();
-    let page = list::page(call, names.iter().collect(), |name, field| (field == "name").then_some(Key::Text(name)))?;
+    let page = list::page(call, names.iter().collect(), |name, field| (field == "name").then_some(SortKey::Text(name)))?;
     let mut rows = Vec::new();
-    for some in page.rows.chunks(AT_ONCE) {
+    for some in page.rows.chunks(CONCURRENCY) {
         for (name, latest) in some.iter().zip(join_all(some.iter().map(|name| registry.version(name, Version::Latest, false))).await) {
             let (schema_type, version, id) = latest.map(|it| (Some(it.schema.schema_type.name()), it.version, it.id)).unwrap_or_default();
             rows.push(json!({"name": name, "type": schema_type, "version": version, "id": id}));
@@ -108,14 +108,14 @@ pub(crate) async fn register(call: &Call) -> Result<Plan<'_>> {
     let mut words = format!("register schema.txt{}{}", flag("format", call.text("type")?.to_lowercase()), flag("subject", subject));
     words.extend(references(call)?.iter().map(|it| flag("reference", format!("{}={}@{}", it.name, it.subject, it.version))));
     let apply = async move {
-        let registered = schema.publish(registry, subject, Publication::Register, false).await?;
+        let registered = schema.publish(registry, subject, PublishMode::Register, false).await?;
         Ok(format!("'{subject}' has the schema{}.", registered.id.map(|id| format!(", with the id {id}")).unwrap_or_default()))
     };
     Ok(Plan::new(effect, command(call, &words)?, Box::pin(apply)).warn(warnings))
 }
 
 /// Rejects an alias: a registry would delete its target, and ignores its compatibility level.
-async fn refuse_alias(call: &Call, subject: &str) -> Result<()> {
+async fn reject_alias(call: &Call, subject: &str) -> Result<()> {
     match call.clients().registry()?.alias(subject).await? {
         Some(real) => Err(Cause::Invalid.because(format!("'{subject}' is an alias of '{real}'")).advise("change that subject itself")),
         None => Ok(()),
@@ -126,7 +126,7 @@ pub(crate) async fn set_level(call: &Call) -> Result<Plan<'_>> {
     let (registry, subject) = (call.clients().registry_to_change().await?, call.name("subject")?);
     let level = Level::from_name(call.text("level")?)
         .ok_or_else(|| wrong("level", &format!("one of {}", Level::ALL.map(Level::name).join(", "))))?;
-    refuse_alias(call, subject).await?;
+    reject_alias(call, subject).await?;
     // A registry would keep a level for a misspelt subject.
     registry.versions(subject, false).await?;
     let (old, new) = (level_of_subject(registry, subject).await?, level.name());
@@ -138,7 +138,7 @@ pub(crate) async fn set_level(call: &Call) -> Result<Plan<'_>> {
 
 pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
     let (registry, subject, version) = (call.clients().registry_to_change().await?, call.name("subject")?, call.maybe_int("version")?);
-    refuse_alias(call, subject).await?;
+    reject_alias(call, subject).await?;
     let rows = schema_deletion(registry, subject, version).await?.into_iter().map(|line| vec![line]).collect();
     let what = version.map_or_else(|| format!("Subject '{subject}'"), |version| format!("Version {version} of '{subject}'"));
     let command =

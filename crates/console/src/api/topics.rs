@@ -7,31 +7,31 @@ use ottla_client::admin::{NewPartitions, NewTopic};
 use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
-use super::kept::{self, Touch};
+use super::internal_topics::{self, TopicAction};
 use super::{configs, dependents};
 use crate::call::Call;
 use crate::fields::{Fields, long, wrong};
-use crate::list::{self, Key, MAX_ROWS};
-use crate::plan::{Plan, counted, flag};
+use crate::list::{self, SortKey, MAX_ROWS};
+use crate::plan::{Plan, pluralize, flag};
 use crate::problem::{Cause, Result, all, only};
 use crate::snapshot::{Group, Topic};
 
 const MAX_PRODUCERS: usize = 1000;
 
-fn key<'a>(topic: &'a Topic, field: &str) -> Option<Key<'a>> {
-    let long = |number: Option<i64>| Key::of(number.map(|number| number as f64));
+fn key<'a>(topic: &'a Topic, field: &str) -> Option<SortKey<'a>> {
+    let long = |number: Option<i64>| SortKey::of(number.map(|number| number as f64));
     Some(match field {
-        "name" => Key::Text(topic.name()),
-        "partitions" => Key::count(topic.partitions.len()),
-        "replicas" => Key::count(topic.replicas()),
-        "offline" => Key::count(topic.offline()),
-        "underReplicated" => Key::count(topic.under_replicated()),
+        "name" => SortKey::Text(topic.name()),
+        "partitions" => SortKey::count(topic.partitions.len()),
+        "replicas" => SortKey::count(topic.replicas()),
+        "offline" => SortKey::count(topic.offline()),
+        "underReplicated" => SortKey::count(topic.under_replicated()),
         "records" => long(topic.records()),
         "bytes" => long(topic.bytes().max(topic.remote_bytes())),
-        "rate" => Key::of(topic.rates.last()),
-        "readers" => Key::count(topic.readers),
+        "rate" => SortKey::of(topic.rates.last()),
+        "readers" => SortKey::count(topic.readers),
         "retentionMs" => long(topic.retention_ms.map(|ms| if ms < 0 { i64::MAX } else { ms })),
-        "cleanupPolicy" => topic.cleanup_policy.as_deref().map_or(Key::Unknown, Key::Text),
+        "cleanupPolicy" => topic.cleanup_policy.as_deref().map_or(SortKey::Unknown, SortKey::Text),
         _ => return None,
     })
 }
@@ -104,7 +104,7 @@ pub(crate) async fn create(call: &Call) -> Result<Plan<'_>> {
     let checked = only(admin.create_topics(&topics, true).await)?;
     let size = checked.num_partitions.or(partitions).zip(checked.replication_factor.or(replicas));
     let size = size
-        .map(|(partitions, replicas)| format!(" with {} and {} of each", counted(partitions, "partition"), counted(replicas, "replica")));
+        .map(|(partitions, replicas)| format!(" with {} and {} of each", pluralize(partitions, "partition"), pluralize(replicas, "replica")));
     let apply = async move { only(admin.create_topics(&topics, false).await).map(|_| format!("Topic '{name}' was created.")) };
     Ok(Plan::new(format!("Topic '{name}' will be created{}.", size.unwrap_or_default()), command, Box::pin(apply)))
 }
@@ -113,7 +113,7 @@ pub(crate) async fn add_partitions(call: &Call) -> Result<Plan<'_>> {
     let (name, total_count, admin) = (call.name("topic")?, call.int("partitions")?, call.admin().await?);
     let (now, wanted) =
         (call.topic(name).await?.partitions.len(), [(name.to_owned(), NewPartitions { total_count, assignments: None })].into());
-    let keeper = kept::guard(call, name, Touch::Alter).await?;
+    let keeper = internal_topics::guard(call, name, TopicAction::Alter).await?;
     only(admin.create_partitions(&wanted, true).await)?;
     let command = call.short("topics alter", &[name], &flag("partitions", total_count));
     let apply = async move {
@@ -134,14 +134,14 @@ pub(crate) async fn truncate(call: &Call) -> Result<Plan<'_>> {
     let before = call.maybe_long("before")?.map(|_| call.offset("before")).transpose()?;
     let numbers = chosen.map_or(call.topic(name).await?.partitions.iter().map(|it| it.partition).collect(), |chosen| vec![chosen]);
     let wanted = numbers.into_iter().map(|partition| (TopicPartition::new(name, partition), before.unwrap_or(-1))).collect();
-    let keeper = kept::guard(call, name, Touch::Alter).await?;
+    let keeper = internal_topics::guard(call, name, TopicAction::Alter).await?;
     let mut doomed = Vec::new();
     for (partition, offsets) in ottla_tools::internal::plan_deletion(admin, wanted).await? {
         doomed.extend(call.pinned(&partition, offsets.end)?.map(|end| (partition, offsets.start..end)));
     }
     let ends = doomed.iter().map(|(partition, offsets)| (partition.clone(), offsets.end)).collect();
     let size = |offsets: &std::ops::Range<i64>| (offsets.end - offsets.start).max(0);
-    let count = counted(doomed.iter().map(|(_, offsets)| size(offsets)).fold(0, i64::saturating_add), "record");
+    let count = pluralize(doomed.iter().map(|(_, offsets)| size(offsets)).fold(0, i64::saturating_add), "record");
     let rows = doomed.iter().map(|(it, offsets)| [it.partition.into(), offsets.start, offsets.end.max(offsets.start), size(offsets)]);
     let rows = rows.map(|row: [i64; 4]| row.map(|number| number.to_string()).into()).collect();
     let mut command = format!("{}{}", call.tool("kafka-delete-records"), flag("topic", name));
@@ -167,8 +167,8 @@ pub(crate) async fn delete(call: &Call) -> Result<Plan<'_>> {
     if topic.is_internal {
         return Err(Cause::Failed.because(format!("the brokers keep their own state in '{name}'")).advise("leave it"));
     }
-    let keeper = kept::guard(call, name, Touch::Alter).await?;
-    let effect = format!("Topic '{name}' will be deleted, with all records in its {}.", counted(topic.partitions.len(), "partition"));
+    let keeper = internal_topics::guard(call, name, TopicAction::Alter).await?;
+    let effect = format!("Topic '{name}' will be deleted, with all records in its {}.", pluralize(topic.partitions.len(), "partition"));
     let command = call.short("topics delete", &[name], "");
     let apply = async move { only(admin.delete_topics(&[name.to_owned()]).await).map(|()| format!("Topic '{name}' was deleted.")) };
     Ok(Plan::new(effect, command, Box::pin(apply))

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::call::Call;
 use crate::fields::{Fields, long};
 use crate::list::MAX_ROWS;
-use crate::plan::{Plan, counted, flag};
+use crate::plan::{Plan, pluralize, flag};
 use crate::problem::{Cause, Problem, Result, only};
 use crate::work::now_ms;
 
@@ -120,7 +120,7 @@ pub(crate) async fn abort(call: &Call) -> Result<Plan<'_>> {
             let problem = Cause::NotFound.because(format!("the transaction of the preview has ended, and '{id}' has begun another"));
             return Err(problem.advise("its records show whether it was committed"));
         }
-        let effect = format!("The transaction of '{id}' will be aborted in {}.", counted(described.topic_partitions.len(), "partition"));
+        let effect = format!("The transaction of '{id}' will be aborted in {}.", pluralize(described.topic_partitions.len(), "partition"));
         let command = format!("{tool} forceTerminateTransaction{}", flag("transactionalId", id));
         let apply = async move { Ok(admin.force_terminate_transaction(id).await.map(|()| DONE.to_owned())?) };
         let plan = Plan::new(effect, command, Box::pin(apply)).warn(["Its producer is fenced, and has to start again"]);

@@ -5,7 +5,7 @@
 use ottla_cli::time::TimeFormat;
 use ottla_record_tools::readable;
 use ottla_record_tools::to_print::{Shown, ToPrint};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use serde_json::{Value, json};
 
 use super::formats::{Format, Formats};
@@ -26,7 +26,7 @@ fn text(bytes: &[u8], format: Format) -> String {
 }
 
 fn cell(text: &str) -> String {
-    let mut cell = inert::cell(text).into_owned();
+    let mut cell = escape::cell(text).into_owned();
     let is_formula = |rest: &str| rest.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
     if text.split(';').skip(1).any(is_formula) {
         let escaped = if cell == text { format!("'{}", text.replace('\\', r"\\")) } else { cell };

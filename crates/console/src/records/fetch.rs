@@ -29,7 +29,7 @@ const MAX_FETCHES_FOR_ONE: usize = 6;
 const DECOMPRESSED: DecompressionLimits = DecompressionLimits { max_record_bytes: 32 << 20, max_batch_bytes: 256 << 20 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum TxnOutcome {
     Plain,
     Committed,
     Aborted,
@@ -80,7 +80,7 @@ pub(crate) async fn bounds(admin: &Admin, topic: &TopicMetadata, chosen: Option<
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct FetchSpec {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) max_bytes: usize,
@@ -97,15 +97,15 @@ pub(crate) struct Fetched {
     aborted: Option<Vec<AbortedTransaction>>,
 }
 
-type Answer = std::result::Result<Fetched, ClientError>;
+type FetchResult = std::result::Result<Fetched, ClientError>;
 
 /// Sends one request to each leader. A partition whose next batch exceeds `max_bytes` comes back
 /// empty, unless it is the first of its request.
-pub(crate) async fn fetch(cluster: &Cluster, topic: &str, wanted: &[Wanted]) -> Vec<(i32, Answer)> {
+pub(crate) async fn fetch(cluster: &Cluster, topic: &str, wanted: &[FetchSpec]) -> Vec<(i32, FetchResult)> {
     let cluster = &cluster.until(tokio::time::Instant::now() + cluster.call_timeout());
     let partitions: Vec<TopicPartition> = wanted.iter().map(|it| TopicPartition::new(topic, it.partition)).collect();
     let (mut requests, mut answers) = (BTreeMap::<(i32, bool), Vec<FetchPartition>>::new(), Vec::new());
-    for (&Wanted { partition, offset, max_bytes, is_stable }, leader) in wanted.iter().zip(cluster.leaders(&partitions).await) {
+    for (&FetchSpec { partition, offset, max_bytes, is_stable }, leader) in wanted.iter().zip(cluster.leaders(&partitions).await) {
         match leader {
             Ok((broker, current_leader_epoch)) => requests.entry((broker, is_stable)).or_default().push(FetchPartition {
                 partition,
@@ -135,7 +135,7 @@ async fn send(
     topic: &str,
     is_stable: bool,
     partitions: Vec<FetchPartition>,
-) -> std::result::Result<Vec<(i32, Answer)>, ClientError> {
+) -> std::result::Result<Vec<(i32, FetchResult)>, ClientError> {
     let asked: Vec<i32> = partitions.iter().map(|it| it.partition).collect();
     let request = FetchRequest {
         max_wait_ms: MAX_WAIT_MS,
@@ -180,7 +180,7 @@ pub(crate) struct Batch<'a> {
     content: Content<'a>,
     pub(crate) bytes: usize,
     pub(crate) next_offset: i64,
-    pub(crate) fate: Fate,
+    pub(crate) txn_outcome: TxnOutcome,
 }
 
 impl Fetched {
@@ -194,7 +194,7 @@ impl Fetched {
             }
             Err(_) => return None,
         };
-        Some(Batch { fetched: self, content, bytes, next_offset, fate: Fate::Plain })
+        Some(Batch { fetched: self, content, bytes, next_offset, txn_outcome: TxnOutcome::Plain })
     }
 
     /// Returns the complete batches, without a truncated last one.
@@ -222,10 +222,10 @@ fn mark_by_index(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction]) {
         while let Some((_, producer)) = aborted.next_if(|(first_offset, _)| *first_offset < batch.next_offset) {
             aborting.insert(producer);
         }
-        if marker == Some(Fate::Aborted) {
+        if marker == Some(TxnOutcome::Aborted) {
             aborting.remove(&producer);
         }
-        batch.fate = if aborting.contains(&producer) { Fate::Aborted } else { Fate::Committed };
+        batch.txn_outcome = if aborting.contains(&producer) { TxnOutcome::Aborted } else { TxnOutcome::Committed };
     }
 }
 
@@ -233,8 +233,8 @@ fn mark_by_markers(batches: &mut [Batch<'_>]) {
     let mut next_markers = HashMap::new();
     for batch in batches.iter_mut().rev() {
         let Some((producer, marker)) = batch.transaction() else { continue };
-        next_markers.extend(marker.map(|fate| (producer, fate)));
-        batch.fate = next_markers.get(&producer).copied().unwrap_or(Fate::Open);
+        next_markers.extend(marker.map(|txn_outcome| (producer, txn_outcome)));
+        batch.txn_outcome = next_markers.get(&producer).copied().unwrap_or(TxnOutcome::Open);
     }
 }
 
@@ -242,12 +242,12 @@ type RecordsOf<'a> = Box<dyn Iterator<Item = std::result::Result<Record, BatchEr
 
 impl Batch<'_> {
     /// Returns a transactional batch's producer id, and the outcome if it is a control batch.
-    fn transaction(&self) -> Option<(i64, Option<Fate>)> {
+    fn transaction(&self) -> Option<(i64, Option<TxnOutcome>)> {
         let Content::Batch(view) = &self.content else { return None };
         let marker = view.header().is_control().then(|| view.records_within(DECOMPRESSED).next()?.ok()?.key).flatten();
-        let fate = marker
-            .map(|key| if ControlRecordType::parse(&key) == Some(ControlRecordType::Abort) { Fate::Aborted } else { Fate::Committed });
-        view.header().is_transactional().then_some((view.header().producer_id, fate))
+        let txn_outcome = marker
+            .map(|key| if ControlRecordType::parse(&key) == Some(ControlRecordType::Abort) { TxnOutcome::Aborted } else { TxnOutcome::Committed });
+        view.header().is_transactional().then_some((view.header().producer_id, txn_outcome))
     }
 
     /// Returns the records, or none for a control batch. The caller must stop after an error.
@@ -283,7 +283,7 @@ impl Batch<'_> {
 }
 
 /// Fetches once, and returns the first record at or after the offset and the response size.
-pub(crate) async fn first(cluster: &Cluster, topic: &str, wanted: Wanted) -> Result<(Option<(ConsumerRecord, Fate)>, usize)> {
+pub(crate) async fn first(cluster: &Cluster, topic: &str, wanted: FetchSpec) -> Result<(Option<(ConsumerRecord, TxnOutcome)>, usize)> {
     first_before(cluster, topic, wanted, wanted.offset).await
 }
 
@@ -291,9 +291,9 @@ pub(crate) async fn first(cluster: &Cluster, topic: &str, wanted: Wanted) -> Res
 pub(crate) async fn first_before(
     cluster: &Cluster,
     topic: &str,
-    mut wanted: Wanted,
+    mut wanted: FetchSpec,
     end: i64,
-) -> Result<(Option<(ConsumerRecord, Fate)>, usize)> {
+) -> Result<(Option<(ConsumerRecord, TxnOutcome)>, usize)> {
     let mut bytes = 0;
     for _ in 0..MAX_FETCHES_FOR_ONE {
         let fetched = only(fetch(cluster, topic, &[wanted]).await.into_iter().collect())?;
@@ -302,7 +302,7 @@ pub(crate) async fn first_before(
             for record in batch.records() {
                 let record = record.map_err(|error| Cause::Failed.because(format!("the batch cannot be read: {error}")))?;
                 if record.offset >= wanted.offset {
-                    return Ok((Some((record, batch.fate)), bytes));
+                    return Ok((Some((record, batch.txn_outcome)), bytes));
                 }
             }
             wanted.offset = wanted.offset.max(batch.next_offset);
@@ -316,12 +316,12 @@ pub(crate) async fn first_before(
 }
 
 /// Returns the record at an offset.
-pub(crate) async fn exactly(admin: &Admin, topic: &TopicMetadata, partition: i32, offset: i64) -> Result<(ConsumerRecord, Fate)> {
+pub(crate) async fn record_at(admin: &Admin, topic: &TopicMetadata, partition: i32, offset: i64) -> Result<(ConsumerRecord, TxnOutcome)> {
     let (bounds, _) = bounds(admin, topic, Some(partition)).await?;
     let missing = |advice: &str| Cause::NotFound.because(format!("partition {partition} has no record at offset {offset}")).advise(advice);
     let bounds = bounds.get(&partition).filter(|bounds| bounds.offsets.contains(&offset));
     let bounds = bounds.ok_or_else(|| missing("it was deleted, or has not been written yet"))?;
-    let wanted = Wanted { partition, offset, max_bytes: 64 << 10, is_stable: offset < bounds.stable };
+    let wanted = FetchSpec { partition, offset, max_bytes: 64 << 10, is_stable: offset < bounds.stable };
     let (found, _) = first(admin.cluster(), &topic.name, wanted).await?;
     found.filter(|(record, _)| record.offset == offset).ok_or_else(|| missing("it was compacted, or marks the end of a transaction"))
 }

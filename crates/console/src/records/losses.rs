@@ -7,7 +7,7 @@ use ottla_schema::{BYTES_MARK, NAMES_MARK};
 use ottla_serdes::internal::Decoder;
 use serde_json::value::RawValue;
 
-use super::typed::{Typed, part_of};
+use super::typed::{PartSchema, part_of};
 use crate::problem::{Cause, Result};
 
 /// The maximum number of schema ids looked up per file.
@@ -31,7 +31,7 @@ enum Change {
 }
 
 /// Warns if decoding to JSON drops data, such as unknown Protobuf fields.
-pub(crate) async fn of_decoding(typed: &Typed<'_>, original: &RecordRead) -> Option<String> {
+pub(crate) async fn of_decoding(typed: &PartSchema<'_>, original: &RecordRead) -> Option<String> {
     let bytes = part_of(original, typed.part)?;
     let writer = typed.writer_like(&original.headers, bytes).await.ok()?.filter(|writer| writer.is_protobuf)?;
     let again = writer.encode(&typed.decoded(original).await?).ok()?;
@@ -41,12 +41,12 @@ pub(crate) async fn of_decoding(typed: &Typed<'_>, original: &RecordRead) -> Opt
 
 /// Compares records before and after another schema has encoded them.
 pub(crate) struct Comparison<'a> {
-    typed: &'a Typed<'a>,
+    typed: &'a PartSchema<'a>,
     decoder: Option<Decoder>,
 }
 
 impl<'a> Comparison<'a> {
-    pub(crate) fn new(typed: &'a Typed<'a>) -> Comparison<'a> {
+    pub(crate) fn new(typed: &'a PartSchema<'a>) -> Comparison<'a> {
         Comparison { typed, decoder: typed.comparing_decoder() }
     }
 
@@ -85,7 +85,7 @@ impl<'a> Comparison<'a> {
 }
 
 /// Warns if the file was exported with another schema: it does not mark which strings are bytes.
-pub(crate) async fn of_file(typed: &Typed<'_>, file: &str) -> Option<String> {
+pub(crate) async fn of_file(typed: &PartSchema<'_>, file: &str) -> Option<String> {
     let (part, subject) = (typed.part.name(), &typed.subject);
     let id_at = |rest: &str| rest.trim_start_matches([':', ' ']).split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
     let mut ids: BTreeSet<Option<i32>> = BTreeSet::new();

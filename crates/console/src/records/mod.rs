@@ -10,7 +10,7 @@ pub(crate) mod cursor;
 pub(crate) mod fetch;
 pub(crate) mod filter;
 pub(crate) mod formats;
-pub(crate) mod judge;
+pub(crate) mod matcher;
 pub(crate) mod losses;
 pub(crate) mod order;
 pub(crate) mod placement;

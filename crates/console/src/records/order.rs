@@ -7,7 +7,7 @@ use ottla_wire::internal::SharedSort;
 
 /// Merges partitions by timestamp, keeping the order within each, so that the newest value of a key
 /// in several partitions is written last. `place` returns a record's partition and timestamp.
-pub(crate) fn in_order_of_time<T>(records: &mut Vec<T>, place: impl Fn(&T) -> (Option<i32>, Option<i64>)) {
+pub(crate) fn merge_by_timestamp<T>(records: &mut Vec<T>, place: impl Fn(&T) -> (Option<i32>, Option<i64>)) {
     if records.iter().any(|record| !matches!(place(record), (Some(_), Some(_)))) {
         return;
     }
@@ -31,7 +31,7 @@ pub(crate) fn order_spread_keys(records: &mut [RecordRead]) -> usize {
     places.retain(|_, places| places.iter().any(|at| records[*at].partition != records[places[0]].partition));
     for places in places.values() {
         let mut of_key: Vec<_> = places.iter().map(|at| std::mem::take(&mut records[*at])).collect();
-        in_order_of_time(&mut of_key, |record| (record.partition, record.timestamp));
+        merge_by_timestamp(&mut of_key, |record| (record.partition, record.timestamp));
         places.iter().zip(of_key).for_each(|(at, record)| records[*at] = record);
     }
     places.len()

@@ -15,19 +15,19 @@ use ottla_record_tools::record_json::RecordRead;
 use ottla_wire::internal::{Collect, SharedSort};
 use tokio::time::timeout;
 
-use super::fetch::{self, Fate};
-use super::judge::Judge;
+use super::fetch::{self, TxnOutcome};
+use super::matcher::Matcher;
 use super::scan::Scan;
 use super::secrets;
 use crate::call::Call;
-use crate::plan::{counted, joined};
+use crate::plan::{pluralize, joined};
 use crate::problem::{Cause, Result};
 
 /// The timeouts of the key search. Tombstones get longer, as a misplaced one does more harm.
-const PATIENCE: Duration = Duration::from_secs(3);
-const PATIENCE_FOR_TOMBSTONES: Duration = Duration::from_secs(15);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
+const TOMBSTONE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of keys sampled to detect the partitioner.
-const SAMPLED: usize = 200;
+const SAMPLE_SIZE: usize = 200;
 /// A non-Java partitioner is assumed only if the odds of a chance match are at most 1 in this.
 const ODDS: usize = 100;
 
@@ -49,28 +49,28 @@ fn by_fnv1a(key: &[u8], partitions: usize) -> i32 {
 }
 
 #[derive(Clone, Copy)]
-struct Newest {
+struct NewestRecord {
     offset: i64,
     time: i64,
     has_value: bool,
 }
 
 /// The results of searching a topic for keys.
-struct Survey {
+struct KeySearch {
     /// For each key of the new records, its newest record in each partition.
-    found: HashMap<Bytes, BTreeMap<i32, Newest>>,
+    found: HashMap<Bytes, BTreeMap<i32, NewestRecord>>,
     sampled: usize,
     /// For each of [`HASHES`], whether it matches the partitions of all sampled keys.
     fitting: [bool; 3],
     scanned: i64,
 }
 
-impl Survey {
-    fn see(&mut self, record: &ConsumerRecord, fate: Fate, partitions: usize) {
+impl KeySearch {
+    fn see(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome, partitions: usize) {
         self.scanned += 1;
-        let Some(key) = record.key.as_ref().filter(|_| fate != Fate::Aborted) else { return };
+        let Some(key) = record.key.as_ref().filter(|_| txn_outcome != TxnOutcome::Aborted) else { return };
         // Do not sample tombstones, which may themselves be in the wrong partition.
-        if self.sampled < SAMPLED && record.value.is_some() && !key.is_empty() {
+        if self.sampled < SAMPLE_SIZE && record.value.is_some() && !key.is_empty() {
             self.sampled += 1;
             self.fitting.iter_mut().zip(HASHES).for_each(|(fits, (_, hash))| *fits &= hash(key, partitions) == record.partition);
         }
@@ -78,17 +78,17 @@ impl Survey {
         let Some(places) = self.found.get_mut(key).filter(|_| secrets::hidden(record).is_none_or(|it| it.key == record.key)) else {
             return;
         };
-        let seen = Newest { offset: record.offset, time: record.timestamp, has_value: record.value.is_some() };
+        let seen = NewestRecord { offset: record.offset, time: record.timestamp, has_value: record.value.is_some() };
         places.entry(record.partition).and_modify(|it| *it = if it.offset < seen.offset { seen } else { *it }).or_insert(seen);
     }
 
     /// Reads from the newest record back. After an error, and if it is dropped, it keeps what it saw.
     async fn read(&mut self, call: &Call, topic: &TopicMetadata) -> Result<()> {
         let admin = call.admin().await?;
-        let ((bounds, note), mut judge) = (fetch::bounds(admin, topic, None).await?, Judge::read(call)?);
+        let ((bounds, note), mut judge) = (fetch::bounds(admin, topic, None).await?, Matcher::read(call)?);
         let mut scan = Scan::new(admin, topic, true, bounds, 1);
         while !scan.is_over() {
-            let mut see = |record: &ConsumerRecord, fate, _| self.see(record, fate, topic.partitions.len());
+            let mut see = |record: &ConsumerRecord, txn_outcome, _| self.see(record, txn_outcome, topic.partitions.len());
             scan.read(&mut judge, Some(&mut see)).await?;
         }
         note.or(scan.notes.pop()).map_or(Ok(()), |note| Err(Cause::Failed.because(note)))
@@ -119,9 +119,9 @@ pub(crate) struct Placement {
 
 /// The keys to which a warning applies, and the partitions of one of them.
 #[derive(Default)]
-struct Tally<'a>(HashSet<&'a [u8]>, Vec<i32>);
+struct AffectedKeys<'a>(HashSet<&'a [u8]>, Vec<i32>);
 
-impl<'a> Tally<'a> {
+impl<'a> AffectedKeys<'a> {
     fn add(&mut self, key: &'a [u8], places: &[i32]) {
         self.0.insert(key);
         self.1 = places.iter().copied().collect_set().into_iter().collect();
@@ -139,23 +139,23 @@ impl Placement {
                 ..Placement::default()
             };
         }
-        let mut survey = Survey { found, sampled: 0, fitting: [true; 3], scanned: 0 };
-        let read = timeout(if deletes { PATIENCE_FOR_TOMBSTONES } else { PATIENCE }, survey.read(call, topic)).await;
+        let mut survey = KeySearch { found, sampled: 0, fitting: [true; 3], scanned: 0 };
+        let read = timeout(if deletes { TOMBSTONE_TIMEOUT } else { SEARCH_TIMEOUT }, survey.read(call, topic)).await;
         let gap = match read {
             Ok(read) => read.err().map(|problem| problem.of("not all partitions were searched for the keys").message),
             // Except for tombstones, a partitioner that matches a full sample is good enough.
-            Err(_) if !deletes && survey.sampled == SAMPLED && survey.hash(count).is_some() => None,
+            Err(_) if !deletes && survey.sampled == SAMPLE_SIZE && survey.hash(count).is_some() => None,
             Err(_) => Some(format!(
                 "Only about {} were searched for the keys, so another partition may have older ones",
-                counted(survey.scanned, "record")
+                pluralize(survey.scanned, "record")
             )),
         };
         Placement::of(&survey, count, records, home, gap)
     }
 
-    fn of(survey: &Survey, count: usize, records: &[RecordRead], home: Option<i32>, gap: Option<String>) -> Placement {
+    fn of(survey: &KeySearch, count: usize, records: &[RecordRead], home: Option<i32>, gap: Option<String>) -> Placement {
         let (client, hash) = survey.hash(count).unwrap_or(HASHES[0]);
-        let [mut moved, mut spread, mut astray, mut new, mut idle] = <[Tally<'_>; 5]>::default();
+        let [mut moved, mut spread, mut astray, mut new, mut idle] = <[AffectedKeys<'_>; 5]>::default();
         let (mut placement, mut written) = (Placement::default(), HashSet::new());
         for RecordRead { key, value, partition, .. } in records {
             let Some(key) = key.as_deref() else {
@@ -187,9 +187,9 @@ impl Placement {
             placement.partitions.push(chosen);
         }
         let is_single = records.len() == 1;
-        let tell = |Tally(keys, places): Tally<'_>, one: &str, many: &str| {
+        let tell = |AffectedKeys(keys, places): AffectedKeys<'_>, one: &str, many: &str| {
             let places = format!("partition{} {}", if places.len() == 1 { "" } else { "s" }, joined(places).replace(',', ", "));
-            let text = if is_single { one.replace("{}", &places) } else { many.replace("{}", &counted(keys.len(), "key")) };
+            let text = if is_single { one.replace("{}", &places) } else { many.replace("{}", &pluralize(keys.len(), "key")) };
             (!keys.is_empty()).then_some(text)
         };
         let unusual = match survey.hash(count) {

@@ -16,8 +16,8 @@ use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
-use super::fetch::{Bounds, Fate, Fetched, Wanted, fetch};
-use super::judge::Judge;
+use super::fetch::{Bounds, TxnOutcome, Fetched, FetchSpec, fetch};
+use super::matcher::Matcher;
 use crate::fields::{long, wrong};
 use crate::problem::{Cause, Problem, Result, only};
 
@@ -43,9 +43,9 @@ pub(crate) struct Row {
 }
 
 /// A callback for each record of a forward scan, with whether it matches the filter.
-pub(crate) type Observer<'a> = &'a mut dyn FnMut(&ConsumerRecord, Fate, bool);
+pub(crate) type Observer<'a> = &'a mut dyn FnMut(&ConsumerRecord, TxnOutcome, bool);
 
-struct Lane {
+struct PartitionScan {
     /// All offsets of the scan, with those that earlier requests have covered.
     whole: Range<i64>,
     unread: Range<i64>,
@@ -75,8 +75,8 @@ struct Chunk {
     has_dropped_rows: bool,
 }
 
-impl Lane {
-    fn is_hungry(&self) -> bool {
+impl PartitionScan {
+    fn needs_fetch(&self) -> bool {
         self.rows.is_empty() && !self.unread.is_empty() && self.failures < ATTEMPTS
     }
 
@@ -97,7 +97,7 @@ impl Lane {
     }
 
     /// Continues or ends the chunk, of which `reading` is the next part.
-    fn add_backward(&mut self, reading: Reading) {
+    fn add_backward(&mut self, reading: FetchedRows) {
         let from = self.next_offset(true);
         let mut chunk = self.chunk.take().unwrap_or(Chunk { from, at: from, bytes: 0, rows: VecDeque::new(), has_dropped_rows: false });
         if reading.has_dropped_rows {
@@ -128,7 +128,7 @@ impl Lane {
 }
 
 /// The rows from one fetch of a partition.
-struct Reading {
+struct FetchedRows {
     /// The rows in offset order.
     rows: Vec<Row>,
     has_dropped_rows: bool,
@@ -149,8 +149,8 @@ pub(crate) struct Scan<'a> {
     admin: &'a Admin,
     topic: &'a TopicMetadata,
     is_backward: bool,
-    lanes: BTreeMap<i32, Lane>,
-    most_kept: usize,
+    lanes: BTreeMap<i32, PartitionScan>,
+    max_kept: usize,
     pub(crate) scanned: i64,
     /// Why records may be missing.
     pub(crate) notes: Vec<String>,
@@ -165,9 +165,9 @@ impl<'a> Scan<'a> {
         bounds: BTreeMap<i32, Bounds>,
         limit: usize,
     ) -> Scan<'a> {
-        let most_kept = limit.clamp(1, 10 * READ_AHEAD);
-        let keep = (READ_AHEAD / bounds.values().filter(|it| !it.offsets.is_empty()).count().max(1)).clamp(1, most_kept);
-        let lane = |Bounds { offsets, stable }| Lane {
+        let max_kept = limit.clamp(1, 10 * READ_AHEAD);
+        let keep = (READ_AHEAD / bounds.values().filter(|it| !it.offsets.is_empty()).count().max(1)).clamp(1, max_kept);
+        let lane = |Bounds { offsets, stable }| PartitionScan {
             whole: offsets.clone(),
             unread: offsets,
             stable,
@@ -181,17 +181,17 @@ impl<'a> Scan<'a> {
             failures: 0,
         };
         let lanes = bounds.into_iter().map(|(partition, bounds)| (partition, lane(bounds))).collect();
-        Scan { admin, topic, is_backward, lanes, most_kept, scanned: 0, notes: Vec::new() }
+        Scan { admin, topic, is_backward, lanes, max_kept, scanned: 0, notes: Vec::new() }
     }
 
-    /// Returns the cursor for [`Scan::go_on`], or `None` if the scan is complete.
+    /// Returns the cursor for [`Scan::resume`], or `None` if the scan is complete.
     pub(crate) fn cursor(&self) -> Option<String> {
         let places =
             self.lanes.iter().map(|(partition, lane)| (*partition, [lane.whole.start, lane.edge(self.is_backward), lane.whole.end]));
         (self.left() > 0).then(|| Cursor { topic_id: self.topic.id.to_string(), places: places.collect() }.to_string())
     }
 
-    pub(crate) fn go_on(&mut self, cursor: &str) -> Result<()> {
+    pub(crate) fn resume(&mut self, cursor: &str) -> Result<()> {
         let Cursor { topic_id, places } = Cursor::parse(cursor).ok_or_else(|| wrong("cursor", "a cursor from an earlier event"))?;
         if topic_id != self.topic.id.to_string() {
             return Err(Cause::NotFound
@@ -221,7 +221,7 @@ impl<'a> Scan<'a> {
     }
 
     pub(crate) fn covered(&self) -> Value {
-        let covered = |(partition, lane): (&i32, &Lane)| {
+        let covered = |(partition, lane): (&i32, &PartitionScan)| {
             let edge = lane.edge(self.is_backward);
             let (from, to) = if self.is_backward { (edge, lane.whole.end) } else { (lane.whole.start, edge) };
             json!({"partition": partition, "from": long(from), "to": long(to)})
@@ -230,15 +230,15 @@ impl<'a> Scan<'a> {
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.lanes.values().all(|lane| lane.rows.is_empty() && !lane.is_hungry())
+        self.lanes.values().all(|lane| lane.rows.is_empty() && !lane.needs_fetch())
     }
 
     /// Returns the next row by time. With `in_order` it returns none while a partition has to be read.
     pub(crate) fn take(&mut self, in_order: bool) -> Option<Row> {
-        if in_order && self.lanes.values().any(Lane::is_hungry) {
+        if in_order && self.lanes.values().any(PartitionScan::needs_fetch) {
             return None;
         }
-        let (lanes, time) = (self.lanes.values_mut().filter(|lane| !lane.rows.is_empty()), |lane: &&mut Lane| lane.rows[0].time);
+        let (lanes, time) = (self.lanes.values_mut().filter(|lane| !lane.rows.is_empty()), |lane: &&mut PartitionScan| lane.rows[0].time);
         if self.is_backward { lanes.max_by_key(time) } else { lanes.min_by_key(time) }?.rows.pop_front()
     }
 
@@ -249,13 +249,13 @@ impl<'a> Scan<'a> {
     }
 
     /// Fetches once for the partitions without buffered rows, least-read first.
-    pub(crate) async fn read(&mut self, judge: &mut Judge, mut observer: Option<Observer<'_>>) -> Result<()> {
-        let mut hungry: Vec<(&i32, &Lane)> = self.lanes.iter().filter(|(_, lane)| lane.is_hungry()).collect();
+    pub(crate) async fn read(&mut self, judge: &mut Matcher, mut observer: Option<Observer<'_>>) -> Result<()> {
+        let mut hungry: Vec<(&i32, &PartitionScan)> = self.lanes.iter().filter(|(_, lane)| lane.needs_fetch()).collect();
         hungry.shared_sort_by_key(|(_, lane)| lane.readings);
         let (mut wanted, mut asked) = (Vec::new(), 0);
         for (&partition, lane) in hungry {
             let (offset, max_bytes) = (lane.next_offset(self.is_backward), lane.chunk_bytes + lane.chunk_bytes / 4 + lane.batch_bytes);
-            wanted.push(Wanted { partition, offset, max_bytes, is_stable: offset < lane.stable });
+            wanted.push(FetchSpec { partition, offset, max_bytes, is_stable: offset < lane.stable });
             asked += max_bytes;
             if asked >= ROUND_BYTES {
                 break;
@@ -265,10 +265,10 @@ impl<'a> Scan<'a> {
         for (partition, answer) in fetch(self.admin.cluster(), &self.topic.name, &wanted).await {
             let Some(mut lane) = self.lanes.remove(&partition) else { continue };
             match answer {
-                Ok(fetched) => self.absorb(&mut lane, &fetched, judge, &mut observer).await,
+                Ok(fetched) => self.process_fetch(&mut lane, &fetched, judge, &mut observer).await,
                 Err(error) => {
                     has_failed = true;
-                    self.suffer(partition, &mut lane, error).await?;
+                    self.handle_error(partition, &mut lane, error).await?;
                 }
             }
             self.lanes.insert(partition, lane);
@@ -283,7 +283,7 @@ impl<'a> Scan<'a> {
         judge.check()
     }
 
-    async fn suffer(&mut self, partition: i32, lane: &mut Lane, error: ClientError) -> Result<()> {
+    async fn handle_error(&mut self, partition: i32, lane: &mut PartitionScan, error: ClientError) -> Result<()> {
         (lane.failures, lane.chunk) = (lane.failures + 1, None);
         if error.is(ErrorCode::OffsetOutOfRange) {
             let spec = [(TopicPartition::new(&self.topic.name, partition), OffsetSpec::Earliest)].into();
@@ -303,19 +303,19 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
-    async fn absorb(&mut self, lane: &mut Lane, fetched: &Fetched, judge: &mut Judge, observer: &mut Option<Observer<'_>>) {
+    async fn process_fetch(&mut self, lane: &mut PartitionScan, fetched: &Fetched, judge: &mut Matcher, observer: &mut Option<Observer<'_>>) {
         let batches = fetched.batches();
         let Some(first) = batches.first() else {
             lane.batch_bytes = (lane.batch_bytes * 8).min(ROUND_BYTES);
             return;
         };
         (lane.readings, lane.failures, lane.batch_bytes) = (lane.readings + 1, 0, first.bytes.max(FIRST_CHUNK));
-        lane.keep = lane.keep.min(self.most_kept);
+        lane.keep = lane.keep.min(self.max_kept);
         let offset = lane.next_offset(self.is_backward);
         // A new chunk also takes the beginning of its first batch, which has been fetched anyway.
         let offsets = if self.is_backward && lane.chunk.is_none() { lane.unread.start } else { offset }..lane.unread.end;
-        let mut reading = Reading { rows: Vec::new(), has_dropped_rows: false, first_offset: offset, position: offset, bytes: 0 };
-        let (mut found, mut found_bytes, mut effort) = (VecDeque::<(ConsumerRecord, Fate)>::new(), 0, 0);
+        let mut reading = FetchedRows { rows: Vec::new(), has_dropped_rows: false, first_offset: offset, position: offset, bytes: 0 };
+        let (mut found, mut found_bytes, mut effort) = (VecDeque::<(ConsumerRecord, TxnOutcome)>::new(), 0, 0);
         'batches: for batch in &batches {
             for record in batch.records() {
                 let record = match record {
@@ -334,13 +334,13 @@ impl<'a> Scan<'a> {
                 }
                 self.scanned += 1;
                 reading.first_offset = reading.first_offset.min(record.offset);
-                let is_hit = judge.finds(&record, batch.fate).await;
+                let is_hit = judge.finds(&record, batch.txn_outcome).await;
                 if let Some(observe) = observer {
-                    observe(&record, batch.fate, is_hit);
+                    observe(&record, batch.txn_outcome, is_hit);
                 } else if is_hit {
                     let next = record.offset + 1;
                     found_bytes += size(&record);
-                    found.push_back((record, batch.fate));
+                    found.push_back((record, batch.txn_outcome));
                     if !self.is_backward && (found.len() >= lane.keep || found_bytes > KEPT_BYTES) {
                         (reading.position, lane.keep) = (next, lane.keep * 4);
                         break 'batches;
@@ -356,8 +356,8 @@ impl<'a> Scan<'a> {
                 break;
             }
         }
-        for (record, fate) in found {
-            let text = judge.row(&record, fate).await;
+        for (record, txn_outcome) in found {
+            let text = judge.row(&record, txn_outcome).await;
             reading.rows.push(Row { partition: record.partition, offset: record.offset, time: record.timestamp, text });
         }
         lane.failures = if reading.position > offset { 0 } else { ATTEMPTS };

@@ -5,24 +5,24 @@
 use bytes::Bytes;
 use ottla_cli::secret_text::HIDDEN;
 use ottla_client::ConsumerRecord;
-use ottla_connect_cli::internal::{without_logins, without_stored_secrets};
-use ottla_sql_language::{mask_secrets, names_a_secret};
+use ottla_connect_cli::internal::{mask_url_passwords, without_stored_secrets};
+use ottla_sql_language::{mask_secrets, is_secret_name};
 use ottla_tools::internal::keeper::{Keeper, is_sql_commands};
 use serde_json::Value;
 
 use crate::problem::{Cause, Problem};
 
 /// Redacts `value`, the member called `name`. Returns whether anything was changed.
-pub(crate) fn hide_in(value: &mut Value, name: &str) -> bool {
+pub(crate) fn redact(value: &mut Value, name: &str) -> bool {
     match value {
-        Value::Object(members) => members.iter_mut().fold(false, |hides, (name, value)| hide_in(value, name) | hides),
-        Value::Array(items) => items.iter_mut().fold(false, |hides, item| hide_in(item, name) | hides),
+        Value::Object(members) => members.iter_mut().fold(false, |hides, (name, value)| redact(value, name) | hides),
+        Value::Array(items) => items.iter_mut().fold(false, |hides, item| redact(item, name) | hides),
         Value::String(text) => {
             let shown = match name {
-                "statement" | "statementText" | "text" => without_logins(&mask_secrets(text)),
+                "statement" | "statementText" | "text" => mask_url_passwords(&mask_secrets(text)),
                 // Match only dotted config names, not the `token` field that identifies a command.
-                _ if name.contains('.') && names_a_secret(name) && !text.is_empty() => HIDDEN.to_owned(),
-                _ => without_logins(text),
+                _ if name.contains('.') && is_secret_name(name) && !text.is_empty() => HIDDEN.to_owned(),
+                _ => mask_url_passwords(text),
             };
             std::mem::replace(text, shown) != *text
         }
@@ -32,11 +32,11 @@ pub(crate) fn hide_in(value: &mut Value, name: &str) -> bool {
 
 fn of_json(json: &[u8]) -> Option<Bytes> {
     let mut value = serde_json::from_slice(json).ok()?;
-    hide_in(&mut value, "").then(|| value.to_string().into())
+    redact(&mut value, "").then(|| value.to_string().into())
 }
 
 /// Returns the redacted key and value, or `None` if they have no secrets.
-pub(crate) fn hidden_parts(topic: &str, key: &[u8], value: &[u8]) -> Option<[Option<Bytes>; 2]> {
+pub(crate) fn redacted_parts(topic: &str, key: &[u8], value: &[u8]) -> Option<[Option<Bytes>; 2]> {
     let keeper = if is_sql_commands(topic) { Keeper::SqlCommands } else { Keeper::by_record(key, value)? };
     match keeper {
         Keeper::ConnectConfigs => Some([None, Some(without_stored_secrets(key, value)?.into())]),
@@ -48,12 +48,12 @@ pub(crate) fn hidden_parts(topic: &str, key: &[u8], value: &[u8]) -> Option<[Opt
 
 /// Returns the record without its secrets, or `None` if it has none.
 pub(crate) fn hidden(record: &ConsumerRecord) -> Option<ConsumerRecord> {
-    let [key, value] = hidden_parts(&record.topic, record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or_default())?;
+    let [key, value] = redacted_parts(&record.topic, record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or_default())?;
     Some(ConsumerRecord { key: key.or_else(|| record.key.clone()), value: value.or_else(|| record.value.clone()), ..record.clone() })
 }
 
 /// The error for copying a record with secrets, which would leak them or store their masks.
-pub(crate) fn not_copied(record: &ConsumerRecord) -> Problem {
+pub(crate) fn copy_denied(record: &ConsumerRecord) -> Problem {
     let place = format!("offset {} of partition {}", record.offset, record.partition);
     Cause::Denied
         .because(format!("the record at {place} may have passwords, so the console does not copy it"))

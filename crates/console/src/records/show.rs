@@ -4,16 +4,16 @@ use ottla_client::{ConsumerRecord, RecordHeader};
 use ottla_record_tools::lens::Lens;
 use ottla_record_tools::readable::{self, Kind, Layout};
 use ottla_record_tools::to_print::{Shown, ToPrint};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use serde_json::{Value, json};
 
-use super::fetch::Fate;
+use super::fetch::TxnOutcome;
 use super::formats::{Format, Formats};
 use crate::fields::{items_in, long};
 
 /// Display limits in bytes for a key, value or header. The detail page's headers share one limit.
-const IN_LIST: usize = 400;
-const IN_DETAIL: usize = 256 << 10;
+const MAX_LIST_BYTES: usize = 400;
+const MAX_DETAIL_BYTES: usize = 256 << 10;
 const MAX_HEADERS: usize = 100;
 const PARTS: [&str; 2] = ["key", "value"];
 
@@ -32,7 +32,7 @@ impl Pieces {
         if format == Format::TEXT {
             pieces.add(
                 "plain",
-                &inert::escaped(&String::from_utf8_lossy(beginning), if layout == Layout::Indented { &['\n', '\t'][..] } else { &[] }),
+                &escape::escaped(&String::from_utf8_lossy(beginning), if layout == Layout::Indented { &['\n', '\t'][..] } else { &[] }),
             );
         } else if let Some(text) = readable::as_text(bytes).filter(|_| format != Format::HEX) {
             // Keep all of what may be JSON, because a truncated text would not parse.
@@ -98,27 +98,27 @@ fn headers(record: &ConsumerRecord, format: Format, layout: Layout, room: fn(usi
             used += room(used) - pieces.room;
             datum(&pieces, value, Shown::Bytes, format)
         });
-        json!({"name": Pieces::of(key, Format::TEXT, Layout::OneLine, IN_LIST).text(), "value": value})
+        json!({"name": Pieces::of(key, Format::TEXT, Layout::OneLine, MAX_LIST_BYTES).text(), "value": value})
     };
     record.headers.iter().take(MAX_HEADERS).map(header).collect()
 }
 
 /// Renders a record for the list view. It must be the current record of `lens`.
-pub(crate) fn row(record: &ConsumerRecord, fate: Fate, lens: &Lens, formats: Formats) -> Value {
+pub(crate) fn row(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &Lens, formats: Formats) -> Value {
     let seen = lens.view(record);
     let mut row =
         json!({"partition": record.partition, "offset": long(record.offset), "time": long(record.timestamp), "undecoded": lens.problem()});
     for (at, part) in [seen.key.zip(record.key.as_ref()), seen.value.zip(record.value.as_ref())].into_iter().enumerate() {
         let format = formats.parts[at];
-        let pieces = |bytes| Pieces::of(bytes, format, Layout::OneLine, IN_LIST);
+        let pieces = |bytes| Pieces::of(bytes, format, Layout::OneLine, MAX_LIST_BYTES);
         row[PARTS[at]] = part.map(|(bytes, stored)| datum(&pieces(bytes), stored, seen.shown[at], format)).into();
     }
-    row["headers"] = headers(record, formats.headers, Layout::OneLine, |_| IN_LIST);
-    row["transaction"] = match fate {
-        Fate::Plain => Value::Null,
-        Fate::Committed => "committed".into(),
-        Fate::Aborted => "aborted".into(),
-        Fate::Open => "open".into(),
+    row["headers"] = headers(record, formats.headers, Layout::OneLine, |_| MAX_LIST_BYTES);
+    row["transaction"] = match txn_outcome {
+        TxnOutcome::Plain => Value::Null,
+        TxnOutcome::Committed => "committed".into(),
+        TxnOutcome::Aborted => "aborted".into(),
+        TxnOutcome::Open => "open".into(),
     };
     row
 }
@@ -128,24 +128,24 @@ fn draft(seen: &ToPrint<'_>, at: usize, format: Format) -> Value {
     let Some(bytes) = [seen.key, seen.value][at] else { return json!({"text": "", "as": "null"}) };
     // The key input is single-line, and the value input converts `\r` to `\n`.
     let kept: &[char] = if at == 0 { &[] } else { &['\n', '\t'] };
-    let plain = readable::as_text(bytes).filter(|text| format != Format::HEX && inert::escaped(text, kept) == *text);
+    let plain = readable::as_text(bytes).filter(|text| format != Format::HEX && escape::escaped(text, kept) == *text);
     let (text, format) = match (seen.shown[at], plain) {
-        _ if bytes.len() > IN_DETAIL => return Value::Null,
-        (Shown::Json(Some(_)), _) => (inert::escaped(&String::from_utf8_lossy(bytes), &['\n', '\t']).into_owned(), "schema"),
+        _ if bytes.len() > MAX_DETAIL_BYTES => return Value::Null,
+        (Shown::Json(Some(_)), _) => (escape::escaped(&String::from_utf8_lossy(bytes), &['\n', '\t']).into_owned(), "schema"),
         (Shown::Json(None), _) => (String::from_utf8_lossy(bytes).replace('"', ""), format.name()),
         (Shown::Bytes, Some(text)) => (text.to_owned(), Format::TEXT.name()),
-        (Shown::Bytes, None) => (Pieces::of(bytes, Format::HEX, Layout::OneLine, 2 * IN_DETAIL + 2).text(), Format::HEX.name()),
+        (Shown::Bytes, None) => (Pieces::of(bytes, Format::HEX, Layout::OneLine, 2 * MAX_DETAIL_BYTES + 2).text(), Format::HEX.name()),
     };
     json!({"text": text, "as": format})
 }
 
 /// Renders a record for the detail page. It must be the current record of `lens`.
-pub(crate) fn detail(record: &ConsumerRecord, fate: Fate, lens: &Lens, formats: Formats) -> Value {
-    let (seen, mut detail) = (lens.view(record), json!({"record": row(record, fate, lens, formats)}));
-    let headers = headers(record, formats.headers, Layout::Indented, |used| IN_DETAIL.saturating_sub(used).max(IN_LIST));
+pub(crate) fn detail(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &Lens, formats: Formats) -> Value {
+    let (seen, mut detail) = (lens.view(record), json!({"record": row(record, txn_outcome, lens, formats)}));
+    let headers = headers(record, formats.headers, Layout::Indented, |used| MAX_DETAIL_BYTES.saturating_sub(used).max(MAX_LIST_BYTES));
     let mut is_cut = record.headers.len() > MAX_HEADERS || items_in(&headers).iter().any(|it| it["value"]["isCut"] == true);
     for (at, bytes) in [seen.key, seen.value].into_iter().enumerate() {
-        let pieces = bytes.map(|bytes| Pieces::of(bytes, formats.parts[at], Layout::Indented, IN_DETAIL));
+        let pieces = bytes.map(|bytes| Pieces::of(bytes, formats.parts[at], Layout::Indented, MAX_DETAIL_BYTES));
         is_cut |= pieces.as_ref().is_some_and(|it| it.is_cut);
         detail[PARTS[at]] = json!(pieces.map(|it| it.pieces).unwrap_or_default());
         detail["draft"][PARTS[at]] = draft(&seen, at, formats.parts[at]);

@@ -11,16 +11,16 @@ use ottla_record_tools::record_json::RecordRead;
 use ottla_schema::{CodecOptions, SchemaType, limits};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{
-    DISABLE_RULES, Decoded, Decoder, Encoder, Framed, IdPlace, Part, Permit, RegisteredSchema, Registry, SchemaId,
+    DISABLE_RULES, Decoded, Decoder, Encoder, Framed, IdLocation, Part, Permit, RegisteredSchema, Registry, SchemaId,
 };
 use tokio::time::timeout;
 
-use super::fetch::{self, Wanted};
+use super::fetch::{self, FetchSpec};
 use crate::call::Call;
-use crate::plan::counted;
+use crate::plan::pluralize;
 use crate::problem::{Cause, Problem, Result, sentence};
 
-const PATIENCE: Duration = Duration::from_secs(8);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(8);
 /// The maximum schema lookups per request. Random bytes can look like many different ids.
 const MAX_SCHEMAS: usize = 100;
 
@@ -46,7 +46,7 @@ impl Writer {
         let is_protobuf = schema.schema.schema_type == SchemaType::Protobuf;
         let (schema, options) =
             (registry.resolve(schema).await?, CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() });
-        let encoder = Encoder::new(&*schema.parse()?, &options)?.naming(permit, &schema.registered, IdPlace::Prefix);
+        let encoder = Encoder::new(&*schema.parse()?, &options)?.naming(permit, &schema.registered, IdLocation::Prefix);
         Ok(Writer { encoder: encoder.map_err(refusal)?, is_protobuf })
     }
 
@@ -73,7 +73,7 @@ fn refusal(error: SerdesError) -> Problem {
 }
 
 /// The subject and schema of a topic's keys or values.
-pub(crate) struct Typed<'a> {
+pub(crate) struct PartSchema<'a> {
     topic: &'a str,
     pub(crate) part: Part,
     pub(crate) subject: String,
@@ -81,21 +81,21 @@ pub(crate) struct Typed<'a> {
     /// The subject's latest version, if it exists.
     pub(crate) latest: Result<Option<RegisteredSchema>>,
     /// The encoder's warning about an ambiguous schema.
-    doubt: OnceLock<String>,
+    write_warning: OnceLock<String>,
 }
 
-impl<'a> Typed<'a> {
-    pub(crate) async fn of(call: &'a Call, topic: &'a str) -> [Typed<'a>; 2] {
+impl<'a> PartSchema<'a> {
+    pub(crate) async fn of(call: &'a Call, topic: &'a str) -> [PartSchema<'a>; 2] {
         let of = async |part: Part| {
             let (subject, registry) = (format!("{topic}-{}", part.name()), call.clients().registry());
             let latest = match &registry {
                 Err(_) => Ok(None),
-                Ok(registry) => match timeout(PATIENCE, registry.latest(&subject)).await {
+                Ok(registry) => match timeout(REGISTRY_TIMEOUT, registry.latest(&subject)).await {
                     Err(_) => Err(Cause::Unreachable.because("the schema registry has not answered in time").advise("check that it runs")),
                     Ok(found) => found.map_err(Problem::from),
                 },
             };
-            Typed { topic, part, subject, registry, latest, doubt: OnceLock::new() }
+            PartSchema { topic, part, subject, registry, latest, write_warning: OnceLock::new() }
         };
         tokio::join!(of(Part::Key), of(Part::Value)).into()
     }
@@ -113,7 +113,7 @@ impl<'a> Typed<'a> {
     async fn writer_of(&self, schema: RegisteredSchema) -> Result<Writer> {
         let writer = Writer::of(self.registry.clone()?, &self.subject, schema).await?;
         if let Some(warning) = writer.encoder.warning() {
-            self.doubt.get_or_init(|| sentence(&warning));
+            self.write_warning.get_or_init(|| sentence(&warning));
         }
         Ok(writer)
     }
@@ -175,10 +175,10 @@ impl<'a> Typed<'a> {
     }
 
     /// Counts the records whose key or value does not use a version of the subject.
-    pub(crate) async fn misfits(&self, records: &[RecordRead]) -> Result<usize> {
+    pub(crate) async fn count_mismatches(&self, records: &[RecordRead]) -> Result<usize> {
         let (Some(latest), Ok(registry), Some(mut decoder)) = (self.latest.clone()?, &self.registry, self.decoder()) else { return Ok(0) };
         let mut known: HashMap<SchemaId, bool> = latest.id.map(|id| (SchemaId::Id(id), true)).into_iter().collect();
-        let mut misfits = 0;
+        let mut count_mismatches = 0;
         for record in records {
             let Some(bytes) = part_of(record, self.part) else { continue };
             let id = Framed::read(self.part, &record.headers, bytes).map(|framed| framed.id);
@@ -186,38 +186,38 @@ impl<'a> Typed<'a> {
                 known.insert(id, self.has_version(registry, id).await?);
             }
             let is_own = id.is_some_and(|id| known.get(&id) == Some(&true));
-            misfits += usize::from(!is_own || self.decode(&mut decoder, record).await.is_none());
+            count_mismatches += usize::from(!is_own || self.decode(&mut decoder, record).await.is_none());
         }
-        Ok(misfits)
+        Ok(count_mismatches)
     }
 }
 
 /// Returns whether bytes have a plausible schema id (from 1 or 100,001), as opposed to a long.
-fn names_schema(part: Part, headers: &[RecordHeader], bytes: &[u8]) -> bool {
+fn has_schema_id(part: Part, headers: &[RecordHeader], bytes: &[u8]) -> bool {
     let is_in_header = headers.iter().any(|header| header.key == part.header().as_bytes());
     let is_likely = |framed: Framed<'_>| matches!(framed.id, SchemaId::Id(1..0x10_0000)) && bytes.len() != size_of::<i64>();
     Framed::read(part, headers, bytes).is_some_and(|framed| is_in_header || is_likely(framed))
 }
 
 /// Returns one of the newest records, if the user may read them.
-async fn neighbour(call: &Call, topic: &TopicMetadata) -> Option<RecordRead> {
+async fn recent_record(call: &Call, topic: &TopicMetadata) -> Option<RecordRead> {
     let admin = call.admin().await.ok()?;
     let (bounds, _) = fetch::bounds(admin, topic, None).await.ok()?;
     let (partition, bounds) = bounds.into_iter().max_by_key(|(_, it)| it.offsets.end - it.offsets.start)?;
     // The last offset may be the marker of a transaction.
     let offset = Some((bounds.offsets.end - 2).max(bounds.offsets.start)).filter(|_| !bounds.offsets.is_empty())?;
-    let wanted = Wanted { partition, offset, max_bytes: 64 << 10, is_stable: false };
+    let wanted = FetchSpec { partition, offset, max_bytes: 64 << 10, is_stable: false };
     let (record, _) = fetch::first_before(admin.cluster(), &topic.name, wanted, bounds.offsets.end - 1).await.ok()?.0?;
     Some(RecordRead { key: record.key, value: record.value, headers: record.headers, ..RecordRead::default() })
 }
 
 /// Returns the warnings about records that the topic's consumers may not be able to read.
-pub(crate) async fn warnings(call: &Call, topic: &TopicMetadata, parts: &[Typed<'_>; 2], records: &[RecordRead]) -> Vec<String> {
-    let (neighbour, mut warnings) = (timeout(PATIENCE, neighbour(call, topic)).await.ok().flatten(), Vec::new());
-    for typed @ Typed { part, subject, .. } in parts.iter().filter(|it| records.iter().any(|record| part_of(record, it.part).is_some())) {
-        warnings.extend(typed.doubt.get().cloned());
-        let names = |record: &RecordRead| part_of(record, *part).map(|bytes| names_schema(*part, &record.headers, bytes));
-        let (count, schema) = match typed.misfits(records).await {
+pub(crate) async fn warnings(call: &Call, topic: &TopicMetadata, parts: &[PartSchema<'_>; 2], records: &[RecordRead]) -> Vec<String> {
+    let (neighbour, mut warnings) = (timeout(REGISTRY_TIMEOUT, recent_record(call, topic)).await.ok().flatten(), Vec::new());
+    for typed @ PartSchema { part, subject, .. } in parts.iter().filter(|it| records.iter().any(|record| part_of(record, it.part).is_some())) {
+        warnings.extend(typed.write_warning.get().cloned());
+        let names = |record: &RecordRead| part_of(record, *part).map(|bytes| has_schema_id(*part, &record.headers, bytes));
+        let (count, schema) = match typed.count_mismatches(records).await {
             Ok(count) if typed.has_schema() => (count, format!("the schema of subject '{subject}'")),
             // The topic's subject may have another name, or be in a registry that the console lacks.
             _ if neighbour.as_ref().and_then(names) == Some(true) && !typed.has_schema() => {
@@ -232,7 +232,7 @@ pub(crate) async fn warnings(call: &Call, topic: &TopicMetadata, parts: &[Typed<
         let which = match (records.len(), count) {
             (_, 0) => continue,
             (1, _) => format!("The {} is", part.name()),
-            (_, count) => format!("{} {}", counted(count, part.name()), if count == 1 { "is" } else { "are" }),
+            (_, count) => format!("{} {}", pluralize(count, part.name()), if count == 1 { "is" } else { "are" }),
         };
         warnings.push(format!("{which} not written by {schema}. Consumers that expect one will fail there"));
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::problem::Problem;
 
 /// The longest time until a new ACL shows in the lists.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(300);
+const DENIAL_TTL: Duration = Duration::from_secs(300);
 
 #[derive(Clone)]
 pub(super) struct Denials {
@@ -26,7 +26,7 @@ impl Denials {
 
     /// Returns the denials that have not expired at `now`.
     pub(super) fn at(&self, now: Instant) -> Denials {
-        if now.saturating_duration_since(self.since) < ASK_AGAIN_AFTER { self.clone() } else { Denials::none(now) }
+        if now.saturating_duration_since(self.since) < DENIAL_TTL { self.clone() } else { Denials::none(now) }
     }
 }
 
@@ -38,7 +38,7 @@ mod tests {
     fn a_denial_is_forgotten_after_a_while() {
         let start = Instant::now();
         let denials = Denials { records: ["t".to_owned()].into(), ..Denials::none(start) };
-        let kept = denials.at(start + ASK_AGAIN_AFTER / 2);
-        assert!(!kept.records.is_empty() && kept.at(start + ASK_AGAIN_AFTER).records.is_empty());
+        let kept = denials.at(start + DENIAL_TTL / 2);
+        assert!(!kept.records.is_empty() && kept.at(start + DENIAL_TTL).records.is_empty());
     }
 }

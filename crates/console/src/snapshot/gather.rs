@@ -13,14 +13,14 @@ use ottla_wire::internal::SharedSort;
 
 use super::denials::Denials;
 use super::model::{self, Disk, Group, Partition, Series, Snapshot, Topic, sum};
-use crate::plan::counted;
+use crate::plan::pluralize;
 use crate::problem::{Cause, Problem, Result};
 use crate::work::now_ms;
 
 /// The number of topics in one request, which bounds the memory of its answer.
 const BATCH: usize = 1000;
 /// A cluster with more topics is asked for sizes and configs only every [`DETAILS_EVERY`].
-const SMALL: usize = 1000;
+const SMALL_CLUSTER_TOPICS: usize = 1000;
 const DETAILS_EVERY: Duration = Duration::from_secs(60);
 /// The limits for looking up the next records of groups in one snapshot.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -82,7 +82,7 @@ pub(super) async fn whole(admin: &Admin, old: Option<&Snapshot>, follows_change:
     update_groups(admin, &mut groups, &mut new, old).await;
     let same = |topic: &Topic| old?.topic(topic.name()).filter(|old| old.metadata.id == topic.metadata.id);
     let is_recent = |old: &&Snapshot| old.detailed.is_some_and(|detailed| detailed.elapsed() < DETAILS_EVERY);
-    match old.filter(is_recent).filter(|_| new.topics.len() > SMALL && !follows_change) {
+    match old.filter(is_recent).filter(|_| new.topics.len() > SMALL_CLUSTER_TOPICS && !follows_change) {
         Some(old) => {
             (new.detailed, new.disks, new.detail_gaps) = (old.detailed, old.disks.clone(), old.detail_gaps.clone());
             for topic in &mut new.topics {
@@ -167,7 +167,7 @@ async fn offsets(admin: &Admin, new: &mut Snapshot) {
     new.gaps.extend(failure.map(|error| Problem::from(error).of("some partitions lack their offsets")));
     let offline = new.topics.iter().map(Topic::offline).sum::<usize>();
     new.gaps.extend((offline > 0).then(|| {
-        let problem = Cause::Unreachable.because(format!("counts and lags leave out {} without a leader", counted(offline, "partition")));
+        let problem = Cause::Unreachable.because(format!("counts and lags leave out {} without a leader", pluralize(offline, "partition")));
         problem.advise("start the brokers that have the replicas")
     }));
 }

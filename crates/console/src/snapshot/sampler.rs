@@ -18,15 +18,15 @@ use crate::work::Work;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum ratio of pause to refresh time, so that large clusters are polled less often.
-const REST_FACTOR: u32 = 4;
+const PAUSE_FACTOR: u32 = 4;
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 const IDLE_AFTER: Duration = Duration::from_secs(3600);
 /// How long a page waits for the first snapshot's details or for health check results.
-const PATIENCE: Duration = Duration::from_millis(150);
+const DETAILS_TIMEOUT: Duration = Duration::from_millis(150);
 /// How long to wait for a refresh after a change, or for a name that the snapshot lacks.
-const RENEWAL_PATIENCE: Duration = Duration::from_secs(3);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for a metadata change to reach the brokers after the controller responds.
-const SPREADING: Duration = Duration::from_millis(50);
+const PROPAGATION_DELAY: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Default)]
 struct State {
@@ -48,7 +48,7 @@ impl Visits {
         !std::mem::replace(&mut self.is_running, true)
     }
 
-    fn goes_on(&mut self, now: Instant) -> bool {
+    fn should_continue(&mut self, now: Instant) -> bool {
         self.is_running = now.saturating_duration_since(self.last) < IDLE_AFTER;
         self.is_running
     }
@@ -105,8 +105,8 @@ impl Sampler {
         let mut states = self.state.subscribe();
         if self.visits.lock().visit(Instant::now()) {
             let (sampler, wake) = (Arc::downgrade(self), Arc::clone(&self.wake));
-            self.work.start(Box::new(move || Box::pin(keep_renewing(sampler, wake))));
-            self.wait_for_renewal(Instant::now() - SPREADING, PATIENCE).await;
+            self.work.start(Box::new(move || Box::pin(refresh_loop(sampler, wake))));
+            self.wait_for_refresh(Instant::now() - PROPAGATION_DELAY, DETAILS_TIMEOUT).await;
         }
         let state = states.wait_for(|state| state.snapshot.is_some() || state.failure.is_some()).await.map(|state| state.clone());
         match state.unwrap_or_default() {
@@ -121,32 +121,32 @@ impl Sampler {
         if has(&view.snapshot) || view.stale.is_some() {
             return Ok(view);
         }
-        self.renew_now().await;
+        self.refresh_now().await;
         self.view().await
     }
 
     /// Lets the next list show a change that the user has just made.
     pub(crate) async fn notice_change(&self) {
         if self.visits.lock().is_running {
-            sleep(SPREADING).await;
+            sleep(PROPAGATION_DELAY).await;
             self.has_changed.store(true, Ordering::Relaxed);
             self.health.send_modify(|health| health.iter_mut().for_each(|(_, until)| *until = Instant::now()));
-            self.renew_now().await;
+            self.refresh_now().await;
         }
     }
 
-    async fn renew_now(&self) {
+    async fn refresh_now(&self) {
         let now = Instant::now();
         self.wake.notify_one();
-        self.wait_for_renewal(now, RENEWAL_PATIENCE).await;
+        self.wait_for_refresh(now, REFRESH_TIMEOUT).await;
     }
 
-    async fn wait_for_renewal(&self, since: Instant, patience: Duration) {
+    async fn wait_for_refresh(&self, since: Instant, max_wait: Duration) {
         let is_renewed = |state: &State| {
             state.snapshot.as_ref().is_some_and(|it| it.began >= since && it.detailed.is_some())
                 || state.failure.as_ref().is_some_and(|(_, began)| *began >= since)
         };
-        let _ = timeout(patience, self.state.subscribe().wait_for(is_renewed)).await;
+        let _ = timeout(max_wait, self.state.subscribe().wait_for(is_renewed)).await;
     }
 
     async fn renew(&self) -> Result<()> {
@@ -166,7 +166,7 @@ impl Sampler {
         if is_old && !self.is_checking.swap(true, Ordering::Relaxed) {
             let sampler = Arc::clone(self);
             self.work.start(Box::new(move || Box::pin(async move { sampler.check_health().await })));
-            let _ = timeout(PATIENCE, looks.changed()).await;
+            let _ = timeout(DETAILS_TIMEOUT, looks.changed()).await;
         }
         // Hide old results: only the overview refreshes them, and it does not show their age.
         self.health.borrow().as_ref().filter(|(_, until)| until.elapsed() < LONGEST_PAUSE).map(|(found, _)| Arc::clone(found))
@@ -183,12 +183,12 @@ impl Sampler {
 }
 
 fn pause_after(began: Instant) -> Duration {
-    (began.elapsed() * REST_FACTOR).clamp(INTERVAL, LONGEST_PAUSE)
+    (began.elapsed() * PAUSE_FACTOR).clamp(INTERVAL, LONGEST_PAUSE)
 }
 
 /// Ends an hour after the last visit, or when the principal's last session has ended.
-async fn keep_renewing(sampler: Weak<Sampler>, wake: Arc<Notify>) {
-    while let Some(sampler) = sampler.upgrade().filter(|sampler| sampler.visits.lock().goes_on(Instant::now())) {
+async fn refresh_loop(sampler: Weak<Sampler>, wake: Arc<Notify>) {
+    while let Some(sampler) = sampler.upgrade().filter(|sampler| sampler.visits.lock().should_continue(Instant::now())) {
         let began = Instant::now();
         let pause = match sampler.renew().await {
             Ok(()) => pause_after(began),
@@ -207,12 +207,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn renewals_end_an_hour_after_the_last_visit_and_begin_with_the_next() {
+    fn refreshing_stops_after_an_idle_hour_and_resumes_on_a_visit() {
         let start = Instant::now();
         let after = |minutes: u64| start + Duration::from_secs(60 * minutes);
         let mut visits = Visits { last: start, is_running: false };
         assert!(visits.visit(after(0)) && !visits.visit(after(30)));
-        assert!(visits.goes_on(after(89)) && !visits.goes_on(after(90)));
+        assert!(visits.should_continue(after(89)) && !visits.should_continue(after(90)));
         assert!(visits.visit(after(91)));
     }
 }

@@ -11,7 +11,7 @@
 mod data;
 mod decimal;
 mod error;
-pub mod fit;
+pub mod validation;
 pub mod java_text;
 pub mod json;
 pub mod maps;

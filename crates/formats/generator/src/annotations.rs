@@ -5,18 +5,18 @@
 use bigdecimal::{BigDecimal, Signed, ToPrimitive, Zero};
 use ottla_java::json::Json;
 
-use crate::shape::{Counter, Limit, Multiples, SPAN, Shape, Size, Text, decimal, items, unit_of};
+use crate::shape::{Counter, RangeBound, Multiples, SPAN, Shape, Size, Text, decimal, items, unit_of};
 
 pub(crate) const PROPERTY: &str = "arg.properties";
 /// The maximum number of generated digits in a decimal. They fit in 64 bits.
 const DECIMAL_DIGITS: i64 = 18;
 /// The maximum number of generated decimal places if there is no range.
-const USUAL_PLACES: i64 = 4;
+const DEFAULT_SCALE: i64 = 4;
 
 /// The annotations of a type. Tracks which ones were read, in order to warn about the others.
 pub(crate) struct Annotations<'a> {
     json: Option<&'a Json<'a>>,
-    asked: Vec<&'static str>,
+    accessed: Vec<&'static str>,
 }
 
 impl<'a> Annotations<'a> {
@@ -24,16 +24,16 @@ impl<'a> Annotations<'a> {
         if json.is_some_and(|json| json.members().is_none()) {
             return Err(format!("{PROPERTY} and its keys must be objects"));
         }
-        Ok(Annotations { json, asked: Vec::new() })
+        Ok(Annotations { json, accessed: Vec::new() })
     }
 
     pub(crate) fn get(&mut self, name: &'static str) -> Option<&'a Json<'a>> {
-        self.asked.push(name);
+        self.accessed.push(name);
         self.json?.get(name).filter(|value| !value.is_null())
     }
 
     pub(crate) fn unused(&self) -> impl Iterator<Item = &str> {
-        self.json.and_then(Json::members).into_iter().flat_map(|members| members.keys()).filter(|name| !self.asked.contains(name))
+        self.json.and_then(Json::members).into_iter().flat_map(|members| members.keys()).filter(|name| !self.accessed.contains(name))
     }
 
     /// Returns an object-valued annotation. Fails if it has members other than `known`.
@@ -80,7 +80,7 @@ impl<'a> Annotations<'a> {
         };
         let places = scale.min(match self.object("range", &["min", "max"])? {
             Some(range) => DECIMAL_DIGITS - before_point(number(range, "min")?).max(before_point(number(range, "max")?)),
-            None => USUAL_PLACES,
+            None => DEFAULT_SCALE,
         });
         let largest = 10_i64.pow((whole + places).min(DECIMAL_DIGITS) as u32) - 1;
         self.multiples(unit_of(places), (-largest, largest), (0, SPAN))
@@ -93,8 +93,8 @@ impl<'a> Annotations<'a> {
             return Ok(Shape::Number(Multiples { unit, min, max }));
         };
         let limits = |name: &str, bound: i64, is_exclusive: bool| {
-            let of_type = Limit { value: BigDecimal::from(bound) * &unit, is_exclusive: false };
-            Ok::<_, String>(Vec::from_iter(number(range, name)?.map(|value| Limit { value, is_exclusive }).into_iter().chain([of_type])))
+            let of_type = RangeBound { value: BigDecimal::from(bound) * &unit, is_exclusive: false };
+            Ok::<_, String>(Vec::from_iter(number(range, name)?.map(|value| RangeBound { value, is_exclusive }).into_iter().chain([of_type])))
         };
         let (lower, upper) = (limits("min", bounds.0, false)?, limits("max", bounds.1, true)?);
         Multiples::within(unit, &lower, &upper).map(Shape::Number).ok_or_else(empty_range)

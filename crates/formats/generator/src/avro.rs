@@ -10,14 +10,14 @@ use ottla_schema::avro::types::{Id as TypeId, Kind, Node, Types};
 use ottla_schema::avro::write_default;
 use ottla_schema::excerpt_of;
 
-use crate::Unions;
+use crate::UnionEncoding;
 use crate::annotations::{Annotations, PROPERTY};
-use crate::shape::{DAY_SECONDS, Id, LETTERS, Member, SPAN, Shape, Shapes, Size, USUAL_TIMES, UUID, items};
+use crate::shape::{DAY_SECONDS, Id, LETTERS, Member, SPAN, Shape, Shapes, Size, DEFAULT_TIMES, UUID, items};
 
 /// The maximum decimal scale that the codec accepts as a number.
 const MAX_SCALE: i64 = ottla_schema::limits::AVRO_DIGITS as i64;
 
-pub(crate) fn shapes(types: &Types, text: &str, unions: Unions) -> Result<Shapes, String> {
+pub(crate) fn shapes(types: &Types, text: &str, unions: UnionEncoding) -> Result<Shapes, String> {
     let mut reader = Reader { types, unions, shapes: Shapes::default(), known: HashMap::new(), waiting: Vec::new() };
     reader.id_of(types.root, None);
     while let Some((type_id, id, field)) = reader.waiting.pop() {
@@ -44,7 +44,7 @@ fn warn_of_annotated_fields(text: &str, warnings: &mut Vec<String>) {
 
 struct Reader<'a> {
     types: &'a Types,
-    unions: Unions,
+    unions: UnionEncoding,
     shapes: Shapes,
     known: HashMap<TypeId, Id>,
     /// The types still to be compiled, each with its reserved id and the field that first used it.
@@ -96,7 +96,7 @@ impl<'a> Reader<'a> {
         Ok(match &node.kind {
             Kind::Null | Kind::Pending(_) => Shape::null(),
             Kind::Boolean => annotations.boolean()?,
-            Kind::Int | Kind::Long => annotations.integer(bounds(node), usual_integers(logical))?,
+            Kind::Int | Kind::Long => annotations.integer(bounds(node), default_range(logical))?,
             Kind::Float => annotations.real(true)?,
             Kind::Double => annotations.real(false)?,
             Kind::String if logical == Some("uuid") && annotations.get("length").is_none() => annotations.string((UUID, None))?,
@@ -141,7 +141,7 @@ impl<'a> Reader<'a> {
     fn union(&mut self, branches: &[TypeId], field: Option<&'a str>) -> Shape {
         let types = self.types;
         let is_value = |branch: TypeId| !matches!(types[branch].kind, Kind::Null);
-        let names_branches = self.unions == Unions::Named && branches.iter().filter(|branch| is_value(**branch)).count() > 1;
+        let names_branches = self.unions == UnionEncoding::Named && branches.iter().filter(|branch| is_value(**branch)).count() > 1;
         let mut ids = Vec::new();
         for &branch in branches {
             let shape = self.id_of(branch, field);
@@ -168,8 +168,8 @@ fn bounds(node: &Node) -> (i64, i64) {
     }
 }
 
-fn usual_integers(logical: Option<&str>) -> (i64, i64) {
-    let (from, to) = USUAL_TIMES;
+fn default_range(logical: Option<&str>) -> (i64, i64) {
+    let (from, to) = DEFAULT_TIMES;
     let Some((kind, unit)) = logical.and_then(|name| name.rsplit_once('-')) else {
         return if logical == Some("date") { (from / DAY_SECONDS, to / DAY_SECONDS) } else { (0, SPAN) };
     };

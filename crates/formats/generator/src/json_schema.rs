@@ -10,10 +10,10 @@ use indexmap::IndexMap;
 use ottla_java::json::{self, Dialect, Json};
 use ottla_schema::{Dependency, excerpt_of};
 
-use crate::shape::{Id, LETTERS, Limit, Member, Multiples, Shape, Shapes, Size, Text, USUAL_TIMES, UUID, decimal, items, unit_of};
+use crate::shape::{Id, LETTERS, RangeBound, Member, Multiples, Shape, Shapes, Size, Text, DEFAULT_TIMES, UUID, decimal, items, unit_of};
 
 /// The maximum number of subschemas to visit. Alternatives multiply them.
-const STEPS: usize = 500_000;
+const MAX_STEPS: usize = 500_000;
 
 /// Keywords that imply a type if the schema has no `type`.
 const TYPE_HINTS: [(&str, &str); 7] = [
@@ -43,8 +43,8 @@ pub(crate) fn shapes(text: &str, dependencies: &[Dependency]) -> Result<Shapes, 
     let read = |text| json::read(text, Dialect::STANDARD).map_err(|error| error.to_string());
     let root = read(text)?;
     let others = dependencies.iter().map(|it| Ok((it.name.as_str(), read(&it.text)?))).collect::<Result<Vec<_>, String>>()?;
-    let mut reader = Reader { others: &others, shapes: Shapes::default(), known: HashMap::new(), waiting: Vec::new(), steps: STEPS };
-    reader.id_of(vec![Place { json: &root, document: &root }], Vec::new())?;
+    let mut reader = Reader { others: &others, shapes: Shapes::default(), known: HashMap::new(), waiting: Vec::new(), steps: MAX_STEPS };
+    reader.id_of(vec![Subschema { json: &root, document: &root }], Vec::new())?;
     while let Some((id, all)) = reader.waiting.pop() {
         let shape = reader.shape(&all)?;
         reader.shapes.set(id, shape);
@@ -54,18 +54,18 @@ pub(crate) fn shapes(text: &str, dependencies: &[Dependency]) -> Result<Shapes, 
 
 /// A subschema, and the document in which its references are looked up.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct Subschema<'a> {
     json: &'a Json<'a>,
     document: &'a Json<'a>,
 }
 
-impl<'a> Place<'a> {
-    fn get(self, name: &str) -> Option<Place<'a>> {
-        self.json.get(name).map(|json| Place { json, ..self })
+impl<'a> Subschema<'a> {
+    fn get(self, name: &str) -> Option<Subschema<'a>> {
+        self.json.get(name).map(|json| Subschema { json, ..self })
     }
 
-    fn items(self) -> impl Iterator<Item = Place<'a>> {
-        items(self.json).iter().map(move |json| Place { json, ..self })
+    fn items(self) -> impl Iterator<Item = Subschema<'a>> {
+        items(self.json).iter().map(move |json| Subschema { json, ..self })
     }
 
     fn is_false(self) -> bool {
@@ -74,14 +74,14 @@ impl<'a> Place<'a> {
 }
 
 /// The subschemas that all apply to one value.
-struct All<'a> {
-    parts: Vec<Place<'a>>,
+struct AllOf<'a> {
+    parts: Vec<Subschema<'a>>,
     /// The addresses of the `oneOf` and `anyOf` lists whose chosen branch is already in `parts`.
     decided: Vec<usize>,
 }
 
-impl<'a> All<'a> {
-    fn each(&self, keyword: &'static str) -> impl Iterator<Item = Place<'a>> {
+impl<'a> AllOf<'a> {
+    fn each(&self, keyword: &'static str) -> impl Iterator<Item = Subschema<'a>> {
         self.parts.iter().filter_map(move |part| part.get(keyword))
     }
 
@@ -92,7 +92,7 @@ impl<'a> All<'a> {
     /// Returns the types that every part allows.
     fn types(&self) -> Vec<&'a str> {
         let listed =
-            |place: Place<'a>| Vec::from_iter(place.json.as_str().into_iter().chain(items(place.json).iter().filter_map(Json::as_str)));
+            |place: Subschema<'a>| Vec::from_iter(place.json.as_str().into_iter().chain(items(place.json).iter().filter_map(Json::as_str)));
         let lists: Vec<Vec<&str>> = self.each("type").map(listed).collect();
         if lists.is_empty() {
             return vec![TYPE_HINTS.iter().find(|(keyword, _)| self.each(keyword).next().is_some()).map_or("string", |hint| hint.1)];
@@ -107,7 +107,7 @@ impl<'a> All<'a> {
 
     /// Returns the allowed size range that is closest to the default range.
     fn size(&self, [min, max]: [&'static str; 2], usual: Size) -> Size {
-        let count = |place: Place<'_>| usize::try_from(place.json.as_long()?).ok();
+        let count = |place: Subschema<'_>| usize::try_from(place.json.as_long()?).ok();
         let least = self.each(min).filter_map(count).max().unwrap_or(0);
         let most = self.each(max).filter_map(count).min().unwrap_or(usize::MAX).max(least);
         let max = usual.max.max(least.saturating_add(usual.max - usual.min)).min(most);
@@ -115,9 +115,9 @@ impl<'a> All<'a> {
     }
 
     /// Returns the lower or upper bounds. In draft 4, `exclusive` is a boolean modifier.
-    fn limits(&self, [inclusive, exclusive]: [&str; 2]) -> Vec<Limit> {
-        let of_part = |part: &Place<'_>| {
-            let limit = |keyword: &str, is_exclusive| decimal(&part.json[keyword]).map(|value| Limit { value, is_exclusive });
+    fn limits(&self, [inclusive, exclusive]: [&str; 2]) -> Vec<RangeBound> {
+        let of_part = |part: &Subschema<'_>| {
+            let limit = |keyword: &str, is_exclusive| decimal(&part.json[keyword]).map(|value| RangeBound { value, is_exclusive });
             [limit(inclusive, part.json[exclusive] == Json::Bool(true)), limit(exclusive, true)]
         };
         self.parts.iter().flat_map(of_part).flatten().collect()
@@ -150,7 +150,7 @@ impl<'a> All<'a> {
                 let length = lengths.into_iter().find(|it| is_limited && text.pattern.may_have(it.min, it.max));
                 Ok(Shape::Text(Box::new(Text { length, ..text })))
             }
-            (None, Some(format)) => Ok(Shape::Moment { between: USUAL_TIMES, format: format.to_owned() }),
+            (None, Some(format)) => Ok(Shape::Timestamp { between: DEFAULT_TIMES, format: format.to_owned() }),
             (None, None) => Shape::text(LETTERS, Some(size)),
         }
     }
@@ -161,30 +161,30 @@ struct Reader<'a> {
     shapes: Shapes,
     /// Caches shapes by the addresses of their subschemas and resolved alternatives.
     known: HashMap<(Vec<usize>, Vec<usize>), Id>,
-    waiting: Vec<(Id, All<'a>)>,
+    waiting: Vec<(Id, AllOf<'a>)>,
     steps: usize,
 }
 
 impl<'a> Reader<'a> {
     /// Returns the shape of a value that matches these subschemas and those that they reference.
-    fn id_of(&mut self, mut unseen: Vec<Place<'a>>, decided: Vec<usize>) -> Result<Id, String> {
+    fn id_of(&mut self, mut unseen: Vec<Subschema<'a>>, decided: Vec<usize>) -> Result<Id, String> {
         let mut parts = IndexMap::new();
         unseen.reverse();
         while let Some(place) = unseen.pop() {
             self.steps = self.steps.checked_sub(1).ok_or("the schema has too many combinations of subschemas")?;
             if parts.insert(place.json.address(), place).is_none() {
                 let reference = place.json["$ref"].as_str().map(|reference| self.follow(place, reference)).transpose()?;
-                unseen.extend(place.get("allOf").into_iter().flat_map(Place::items).chain(reference));
+                unseen.extend(place.get("allOf").into_iter().flat_map(Subschema::items).chain(reference));
             }
         }
         Ok(*self.known.entry((parts.keys().copied().collect(), decided.clone())).or_insert_with(|| {
             let id = self.shapes.reserve();
-            self.waiting.push((id, All { parts: parts.into_values().collect(), decided }));
+            self.waiting.push((id, AllOf { parts: parts.into_values().collect(), decided }));
             id
         }))
     }
 
-    fn follow(&self, place: Place<'a>, reference: &str) -> Result<Place<'a>, String> {
+    fn follow(&self, place: Subschema<'a>, reference: &str) -> Result<Subschema<'a>, String> {
         let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
         let is_own = name.is_empty() || place.document["$id"].as_str() == Some(name);
         let relative = format!("/{}", name.trim_start_matches("../").trim_start_matches("./"));
@@ -195,18 +195,18 @@ impl<'a> Reader<'a> {
             json.get(&name.replace("~1", "/").replace("~0", "~")).or_else(|| items(json).get(name.parse::<usize>().ok()?))
         };
         let found = document.filter(|_| pointer.is_empty() || pointer.starts_with('/'));
-        let found = found.and_then(|document| Some(Place { json: pointer.split('/').skip(1).try_fold(document, step)?, document }));
+        let found = found.and_then(|document| Some(Subschema { json: pointer.split('/').skip(1).try_fold(document, step)?, document }));
         found.ok_or_else(|| format!("the $ref {} cannot be followed; use a JSON pointer", excerpt_of(reference, 80)))
     }
 
-    fn shape(&mut self, all: &All<'a>) -> Result<Shape, String> {
+    fn shape(&mut self, all: &AllOf<'a>) -> Result<Shape, String> {
         if let Some(constant) = all.each("const").next() {
             return Ok(Shape::Literals(vec![constant.json.to_string()]));
         }
         if let Some(values) = all.each("enum").map(|it| items(it.json)).filter(|values| !values.is_empty()).min_by_key(|it| it.len()) {
             return Ok(Shape::Literals(values.iter().map(Json::to_string).collect()));
         }
-        let is_open = |list: &Place<'_>| !items(list.json).is_empty() && !all.decided.contains(&list.json.address());
+        let is_open = |list: &Subschema<'_>| !items(list.json).is_empty() && !all.decided.contains(&list.json.address());
         let mut branches = Vec::new();
         if let Some(list) = all.each("oneOf").chain(all.each("anyOf")).find(is_open) {
             for alternative in list.items() {
@@ -225,7 +225,7 @@ impl<'a> Reader<'a> {
         Ok(typed.pop().unwrap_or_else(Shape::null))
     }
 
-    fn of_type(&mut self, name: &str, all: &All<'a>) -> Result<Option<Shape>, String> {
+    fn of_type(&mut self, name: &str, all: &AllOf<'a>) -> Result<Option<Shape>, String> {
         Ok(match name {
             "boolean" => Some(Shape::Boolean(0.5)),
             "integer" | "number" => all.number(name == "integer"),
@@ -236,31 +236,31 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn array(&mut self, all: &All<'a>) -> Result<Shape, String> {
-        let is_list = |place: &Place<'_>| matches!(place.json, Json::Array(_));
+    fn array(&mut self, all: &AllOf<'a>) -> Result<Shape, String> {
+        let is_list = |place: &Subschema<'_>| matches!(place.json, Json::Array(_));
         let tuple = all.each("prefixItems").chain(all.each("items")).find(is_list);
         let first =
-            tuple.into_iter().flat_map(Place::items).map(|item| self.id_of(vec![item], Vec::new())).collect::<Result<Vec<_>, _>>()?;
+            tuple.into_iter().flat_map(Subschema::items).map(|item| self.id_of(vec![item], Vec::new())).collect::<Result<Vec<_>, _>>()?;
         let rest: Vec<_> =
             all.each("items").filter(|it| !is_list(it)).chain(tuple.and_then(|_| all.each("additionalItems").next())).collect();
         let usual = if first.is_empty() { Size::OF_LIST } else { Size::between(first.len(), first.len()) };
         Ok(Shape::List { first, items: self.id_of(rest, Vec::new())?, size: all.size(["minItems", "maxItems"], usual) })
     }
 
-    fn object(&mut self, all: &All<'a>) -> Result<Shape, String> {
+    fn object(&mut self, all: &AllOf<'a>) -> Result<Shape, String> {
         // Each property has its subschemas, and whether it is required.
-        let mut properties: IndexMap<&str, (Vec<Place<'a>>, bool)> = IndexMap::new();
+        let mut properties: IndexMap<&str, (Vec<Subschema<'a>>, bool)> = IndexMap::new();
         for place in all.each("properties") {
             for (name, json) in place.json.members().into_iter().flatten() {
-                properties.entry(name).or_default().0.push(Place { json, ..place });
+                properties.entry(name).or_default().0.push(Subschema { json, ..place });
             }
         }
-        for name in all.each("required").flat_map(Place::items).filter_map(|it| it.json.as_str()) {
+        for name in all.each("required").flat_map(Subschema::items).filter_map(|it| it.json.as_str()) {
             properties.entry(name).or_default().1 = true;
         }
         let others: Vec<_> = all.each("additionalProperties").collect();
         if properties.is_empty() && others.iter().any(|it| it.json.members().is_some()) {
-            let names = All { parts: all.each("propertyNames").collect(), decided: Vec::new() };
+            let names = AllOf { parts: all.each("propertyNames").collect(), decided: Vec::new() };
             let (keys, values) = (self.shapes.add(names.string()?), self.id_of(others, Vec::new())?);
             return Ok(Shape::Map { keys, values, size: all.size(["minProperties", "maxProperties"], Size::OF_LIST) });
         }

@@ -22,7 +22,7 @@ use ottla_java::json::{self, Dialect, Json};
 use ottla_schema::{Codec, CodecOptions, Dependency, Schema};
 use ottla_wire::common::random::Random;
 
-use self::samples::Texts;
+use self::samples::StringMode;
 use self::shape::Shapes;
 use self::writer::Writer;
 
@@ -32,7 +32,7 @@ const ATTEMPTS: usize = 200;
 const TRIALS: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unions {
+pub enum UnionEncoding {
     /// As the value alone, for a topic of plain JSON.
     Bare,
     /// Tagged with the branch name if there are several, or an encoder would pick the first match.
@@ -49,7 +49,7 @@ pub struct Generator {
 
 impl Generator {
     /// Creates a generator from an Avro schema with `arg.properties`, or from a JSON Schema.
-    pub fn of_schema(schema: &dyn Schema, dependencies: &[Dependency], unions: Unions) -> Result<Generator, String> {
+    pub fn of_schema(schema: &dyn Schema, dependencies: &[Dependency], unions: UnionEncoding) -> Result<Generator, String> {
         if let Some(types) = ottla_schema::avro::types_of(schema) {
             return Generator::new(avro::shapes(types, schema.canonical(), unions)?, None);
         }
@@ -62,13 +62,13 @@ impl Generator {
 
     /// Creates a generator that imitates the sample JSON values in `text`.
     pub fn of_samples(text: &str) -> Result<Generator, String> {
-        Generator::new(samples::shapes(&samples::read(text)?, Texts::Varied)?, None)
+        Generator::new(samples::shapes(&samples::read(text)?, StringMode::Varied)?, None)
     }
 
     /// Like `of_samples`, but the records must also match `schema`.
     pub fn of_samples_within(text: &str, schema: &dyn Schema) -> Result<Generator, String> {
         let samples = samples::read(text)?;
-        let mut varied = Generator::new(samples::shapes(&samples, Texts::Varied)?, None)?;
+        let mut varied = Generator::new(samples::shapes(&samples, StringMode::Varied)?, None)?;
         let codec = schema.codec(&CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() });
         // If a sample itself does not fit, the encoder says why.
         let Some(codec) = codec.ok().filter(|codec| codec.encode(&samples[0].to_string(), &mut Vec::new()).is_ok()) else {
@@ -77,7 +77,7 @@ impl Generator {
         // Some strings, such as enum symbols, must not be randomized.
         let mut random = Random::new(0);
         let fits = (0..TRIALS).all(|_| varied.record(&mut random).is_ok_and(|record| codec.encode(&record, &mut Vec::new()).is_ok()));
-        Generator::new(if fits { varied.shapes } else { samples::shapes(&samples, Texts::Kept)? }, Some(codec))
+        Generator::new(if fits { varied.shapes } else { samples::shapes(&samples, StringMode::Kept)? }, Some(codec))
     }
 
     fn new(shapes: Shapes, validator: Option<Box<dyn Codec>>) -> Result<Generator, String> {

@@ -28,7 +28,7 @@ enum Part {
     Choice(Vec<Pattern>),
 }
 
-pub(crate) struct Draft<'a> {
+pub(crate) struct MatchBuilder<'a> {
     pub(crate) text: String,
     pub(crate) random: &'a mut Random,
     /// The remaining work budget. Even a short regex can need unbounded work.
@@ -96,7 +96,7 @@ impl Pattern {
 
     /// Appends a match, and aims at a length from `min` to `max`. It can miss, as `(ab)*` must for
     /// an odd length. Returns the length, or `None` if the steps are used up.
-    pub(crate) fn write(&self, min: usize, max: usize, draft: &mut Draft<'_>) -> Option<usize> {
+    pub(crate) fn write(&self, min: usize, max: usize, draft: &mut MatchBuilder<'_>) -> Option<usize> {
         *draft.steps = draft.steps.checked_sub(1)?;
         match &self.part {
             Part::Literal(text) => {
@@ -140,7 +140,7 @@ impl Pattern {
 
     /// Appends a match after `written` characters, sized so that the remaining parts (length range
     /// `rest`) can still reach the `wanted` total. Returns the length so far.
-    fn write_between(&self, written: usize, rest: (usize, usize), wanted: (usize, usize), draft: &mut Draft<'_>) -> Option<usize> {
+    fn write_between(&self, written: usize, rest: (usize, usize), wanted: (usize, usize), draft: &mut MatchBuilder<'_>) -> Option<usize> {
         let min = wanted.0.saturating_sub(written).saturating_sub(rest.1);
         let max = if wanted.1 == UNLIMITED { UNLIMITED } else { wanted.1.saturating_sub(written).saturating_sub(rest.0) };
         Some(written + self.write(min, max, draft)?)

@@ -6,14 +6,14 @@ use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 use ottla_java::json::{Dialect, Json, Parser};
 
-use crate::shape::{DAY_SECONDS, Id, Limit, Member, Multiples, Shape, Shapes, Size, Text, UUID, decimal, items, unit_of};
+use crate::shape::{DAY_SECONDS, Id, RangeBound, Member, Multiples, Shape, Shapes, Size, Text, UUID, decimal, items, unit_of};
 
 const DIALECT: Dialect = Dialect { max_depth: 64, ..Dialect::STANDARD };
 /// A single sample this large may be an epoch timestamp, so it is varied only slightly.
 const LARGE_NUMBER: i64 = 1_000_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Texts {
+pub(crate) enum StringMode {
     Varied,
     Kept,
 }
@@ -31,14 +31,14 @@ pub(crate) fn read(text: &str) -> Result<Vec<Json<'_>>, String> {
     }
 }
 
-pub(crate) fn shapes(samples: &[Json<'_>], texts: Texts) -> Result<Shapes, String> {
+pub(crate) fn shapes(samples: &[Json<'_>], texts: StringMode) -> Result<Shapes, String> {
     let mut shapes = Shapes::default();
     add(&Vec::from_iter(samples), texts, &mut shapes)?;
     Ok(shapes)
 }
 
 /// Adds the shape inferred from the sample values at one JSON path.
-fn add(values: &[&Json<'_>], texts: Texts, shapes: &mut Shapes) -> Result<Id, String> {
+fn add(values: &[&Json<'_>], texts: StringMode, shapes: &mut Shapes) -> Result<Id, String> {
     let id = shapes.reserve();
     let mut kinds: IndexMap<_, Vec<_>> = IndexMap::new();
     for value in values {
@@ -55,8 +55,8 @@ fn add(values: &[&Json<'_>], texts: Texts, shapes: &mut Shapes) -> Result<Id, St
         match values.first() {
             None | Some(Json::Null) => Shape::null(),
             Some(Json::Bool(_)) => Shape::Boolean(0.5),
-            Some(Json::Number(_) | Json::Double(_)) => numbers(values).unwrap_or_else(|| as_they_are(values)),
-            Some(Json::String(_)) if texts == Texts::Kept => as_they_are(values),
+            Some(Json::Number(_) | Json::Double(_)) => numbers(values).unwrap_or_else(|| literals(values)),
+            Some(Json::String(_)) if texts == StringMode::Kept => literals(values),
             Some(Json::String(_)) => strings(values, shapes)?,
             Some(Json::Array(_)) => arrays(values, texts, shapes)?,
             Some(Json::Object(_)) => objects(values, texts, shapes)?,
@@ -66,7 +66,7 @@ fn add(values: &[&Json<'_>], texts: Texts, shapes: &mut Shapes) -> Result<Id, St
     Ok(id)
 }
 
-fn as_they_are(values: &[&Json<'_>]) -> Shape {
+fn literals(values: &[&Json<'_>]) -> Shape {
     Shape::Literals(values.iter().map(ToString::to_string).collect())
 }
 
@@ -85,7 +85,7 @@ fn numbers(values: &[&Json<'_>]) -> Option<Shape> {
         [lone] => (0.into(), lone.double().max(10.into())),
         _ => (min, max),
     };
-    let [lower, upper] = [min, max].map(|value| [Limit { value, is_exclusive: false }]);
+    let [lower, upper] = [min, max].map(|value| [RangeBound { value, is_exclusive: false }]);
     Multiples::within(unit_of(places), &lower, &upper).map(Shape::Number)
 }
 
@@ -93,7 +93,7 @@ fn strings(values: &[&Json<'_>], shapes: &mut Shapes) -> Result<Shape, String> {
     let texts: IndexSet<&str> = values.iter().filter_map(|value| value.as_str()).collect();
     // Repeated strings indicate an enumeration, such as a status.
     if texts.len() < values.len() {
-        return Ok(as_they_are(values));
+        return Ok(literals(values));
     }
     let mut branches = Vec::new();
     for text in texts {
@@ -117,7 +117,7 @@ fn moment(text: &str) -> Option<Shape> {
         _ => (String::new(), rest),
     };
     let to = (from + 30 * DAY_SECONDS - 1).min(jiff::Timestamp::MAX.as_second());
-    Some(Shape::Moment { between: (from, to), format: format!("%Y-%m-%d{time}{}", rest.replace('%', "%%")) })
+    Some(Shape::Timestamp { between: (from, to), format: format!("%Y-%m-%d{time}{}", rest.replace('%', "%%")) })
 }
 
 fn is_uuid(text: &str) -> bool {
@@ -137,14 +137,14 @@ fn with_any_last_number(text: &str) -> Result<Shape, String> {
     Ok(Shape::Text(Box::new(Text { affixes: [before.to_owned(), after.to_owned()], ..digits })))
 }
 
-fn arrays(values: &[&Json<'_>], texts: Texts, shapes: &mut Shapes) -> Result<Shape, String> {
+fn arrays(values: &[&Json<'_>], texts: StringMode, shapes: &mut Shapes) -> Result<Shape, String> {
     let lengths = || values.iter().map(|value| items(value).len());
     let (min, max) = (lengths().min().unwrap_or(0), lengths().max().unwrap_or(0));
     let all: Vec<_> = values.iter().flat_map(|value| items(value)).collect();
     Ok(Shape::List { first: Vec::new(), items: add(&all, texts, shapes)?, size: Size::between(min, max) })
 }
 
-fn objects(values: &[&Json<'_>], texts: Texts, shapes: &mut Shapes) -> Result<Shape, String> {
+fn objects(values: &[&Json<'_>], texts: StringMode, shapes: &mut Shapes) -> Result<Shape, String> {
     let mut by_name: IndexMap<&str, Vec<_>> = IndexMap::new();
     for (name, value) in values.iter().filter_map(|value| value.members()).flatten() {
         by_name.entry(name).or_default().push(value);
@@ -153,7 +153,7 @@ fn objects(values: &[&Json<'_>], texts: Texts, shapes: &mut Shapes) -> Result<Sh
     let is_envelope = by_name.len() == 2 && by_name.contains_key("payload");
     let mut members = Vec::new();
     for (name, found) in by_name {
-        let shape = if is_envelope && name == "schema" { shapes.add(as_they_are(&found)) } else { add(&found, texts, shapes)? };
+        let shape = if is_envelope && name == "schema" { shapes.add(literals(&found)) } else { add(&found, texts, shapes)? };
         members.push(Member { name: name.to_owned(), shape, is_optional: found.len() < values.len() });
     }
     Ok(Shape::Object(members))

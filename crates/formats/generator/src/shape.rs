@@ -14,7 +14,7 @@ pub(crate) const ROOT: Id = 0;
 /// How many numbers there are to choose from if a bound is missing.
 pub(crate) const SPAN: i64 = 100_000;
 /// Dates and times without a range lie in 2024 and 2025. These are seconds since the epoch.
-pub(crate) const USUAL_TIMES: (i64, i64) = (1_704_067_200, 1_767_225_599);
+pub(crate) const DEFAULT_TIMES: (i64, i64) = (1_704_067_200, 1_767_225_599);
 pub(crate) const DAY_SECONDS: i64 = 86_400;
 pub(crate) const LETTERS: &str = "[a-z]*";
 pub(crate) const UUID: &str = "[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}";
@@ -38,7 +38,7 @@ pub(crate) enum Shape {
     Counter(Box<Counter>),
     Text(Box<Text>),
     /// A time within a range of epoch seconds, in a `strftime` format.
-    Moment {
+    Timestamp {
         between: (i64, i64),
         format: String,
     },
@@ -79,15 +79,15 @@ pub(crate) struct Multiples {
     pub(crate) max: i64,
 }
 
-pub(crate) struct Limit {
+pub(crate) struct RangeBound {
     pub(crate) value: BigDecimal,
     pub(crate) is_exclusive: bool,
 }
 
 impl Multiples {
     /// Returns the multiples of a positive unit within all these limits, if there are any.
-    pub(crate) fn within(unit: BigDecimal, lower: &[Limit], upper: &[Limit]) -> Option<Multiples> {
-        let factor = |limit: &Limit, rounding, inwards: i64| {
+    pub(crate) fn within(unit: BigDecimal, lower: &[RangeBound], upper: &[RangeBound]) -> Option<Multiples> {
+        let factor = |limit: &RangeBound, rounding, inwards: i64| {
             let exact = &limit.value / &unit;
             let whole = exact.with_scale_round(0, rounding);
             let step = if limit.is_exclusive && whole == exact { inwards } else { 0 };

@@ -7,9 +7,9 @@ use ottla_wire::common::random::Random;
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::{Generator, Unions, quickstarts};
+use crate::{Generator, UnionEncoding, quickstarts};
 
-fn generator(schema_type: SchemaType, text: &str, unions: Unions) -> Result<Generator, String> {
+fn generator(schema_type: SchemaType, text: &str, unions: UnionEncoding) -> Result<Generator, String> {
     let schema = ottla_schema::parse(schema_type, text, &[], Strictness::Stored).expect("a schema");
     Generator::of_schema(&*schema, &[], unions)
 }
@@ -23,7 +23,7 @@ fn records(generator: &mut Generator, count: usize) -> Vec<Value> {
 fn avro(text: &str, count: usize) -> Vec<Value> {
     let schema = ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::Stored).expect("a schema");
     let codec = schema.codec(&CodecOptions { plain_json: true, ..CodecOptions::default() }).expect("a codec");
-    let (mut generator, mut random) = (Generator::of_schema(&*schema, &[], Unions::Named).expect(text), Random::new(1));
+    let (mut generator, mut random) = (Generator::of_schema(&*schema, &[], UnionEncoding::Named).expect(text), Random::new(1));
     assert_eq!(generator.warnings(), [""; 0], "{text}");
     let record = |_| {
         let record = generator.record(&mut random).expect(text);
@@ -95,7 +95,7 @@ fn counters_count_wrap_and_continue() {
     ] {
         let schema = annotated(ty, json!({"iteration": iteration}));
         assert_eq!(Value::from(avro(&schema, 4)), expected, "{schema}");
-        let mut later = generator(SchemaType::Avro, &schema, Unions::Bare).unwrap();
+        let mut later = generator(SchemaType::Avro, &schema, UnionEncoding::Bare).unwrap();
         later.continue_after(3);
         assert_eq!(records(&mut later, 1)[0], expected[3], "{schema}");
     }
@@ -122,11 +122,11 @@ fn every_avro_type_works_without_annotations() {
     assert_ne!(all[0], all[1]);
     let branches = avro(r#"["int", "long"]"#, 20);
     assert!(branches.iter().any(|it| it["int"].is_number()) && branches.iter().any(|it| it["long"].is_number()));
-    assert!(records(&mut generator(SchemaType::Avro, r#"["int", "long"]"#, Unions::Bare).unwrap(), 20).iter().all(Value::is_number));
+    assert!(records(&mut generator(SchemaType::Avro, r#"["int", "long"]"#, UnionEncoding::Bare).unwrap(), 20).iter().all(Value::is_number));
 }
 
 #[test]
-fn a_wrong_annotation_is_refused_and_an_idle_one_is_named() {
+fn an_invalid_annotation_fails_and_an_unused_one_warns() {
     let huge = json!({"type": "array", "items": "null", "arg.properties": {"length": 2_000_000_000}});
     let endless = json!({"type": "record", "name": "R", "fields": [{"name": "next", "type": "R"}]});
     for (schema, reason) in [
@@ -147,20 +147,20 @@ fn a_wrong_annotation_is_refused_and_an_idle_one_is_named() {
         (huge.to_string(), "more than 16 MiB"),
         (endless.to_string(), "needs a way to end"),
     ] {
-        let error = generator(SchemaType::Avro, &schema, Unions::Bare).err().expect(&schema);
+        let error = generator(SchemaType::Avro, &schema, UnionEncoding::Bare).err().expect(&schema);
         assert!(error.contains(reason), "{error}");
     }
     let fields = json!([
         {"name": "a", "type": {"type": "int", "arg.properties": {"regex": "a"}}},
         {"name": "b", "type": "int", "arg.properties": {"options": [1]}},
     ]);
-    let idle = generator(SchemaType::Avro, &json!({"type": "record", "name": "R", "fields": fields}).to_string(), Unions::Bare).unwrap();
+    let idle = generator(SchemaType::Avro, &json!({"type": "record", "name": "R", "fields": fields}).to_string(), UnionEncoding::Bare).unwrap();
     let beside = "field b: arg.properties has no effect beside the type; move it into the type";
     assert_eq!(idle.warnings(), ["field a: regex in arg.properties has no effect here", beside]);
 }
 
 #[test]
-fn texts_match_random_expressions() {
+fn generated_strings_match_random_regexes() {
     const ATOMS: [&str; 9] = ["a", "é", r"\d", ".", "[^a-z]", r"\s", "[а-я]", "(xy|z)", r"(\w-?)"];
     const REPEATS: [&str; 7] = ["", "", "?", "*", "+", "{2}", "{1,3}"];
     let mut random = Random::new(1);
@@ -193,15 +193,15 @@ fn json_schemas_give_varied_records() {
     let formats = ["uuid", "email", "hostname", "uri", "ipv4", "ipv6", "date-time", "date", "time"];
     schemas.extend(formats.map(|format| json!({"type": "string", "format": format})));
     for schema in schemas.iter().map(Value::to_string) {
-        let mut generator = generator(SchemaType::Json, &schema, Unions::Bare).expect(&schema);
+        let mut generator = generator(SchemaType::Json, &schema, UnionEncoding::Bare).expect(&schema);
         assert!(distinct(&records(&mut generator, 10)).len() > 1, "{schema}");
     }
     let impossible = json!({"properties": {"a": {"type": "integer", "minimum": 2, "maximum": 1}}, "required": ["a"]});
-    assert!(generator(SchemaType::Json, &impossible.to_string(), Unions::Bare).err().unwrap().starts_with("none of 200 random records"));
+    assert!(generator(SchemaType::Json, &impossible.to_string(), UnionEncoding::Bare).err().unwrap().starts_with("none of 200 random records"));
 
     let others = [Dependency { name: "id.json".to_owned(), text: r#"{"const": 7}"#.into() }];
     let schema = ottla_schema::parse(SchemaType::Json, r#"{"$ref": "id.json"}"#, &others, Strictness::Stored).unwrap();
-    assert_eq!(records(&mut Generator::of_schema(&*schema, &others, Unions::Bare).unwrap(), 1), [7]);
+    assert_eq!(records(&mut Generator::of_schema(&*schema, &others, UnionEncoding::Bare).unwrap(), 1), [7]);
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn a_counter_enters_its_cycle_after_the_initial_value() {
 }
 
 #[test]
-fn imitations_stay_readable() {
+fn records_generated_from_samples_stay_readable() {
     let sample = json!({"schema": {"type": "int32"}, "payload": {"day": "2024/01/31", "n": i32::MAX, "long": "x".repeat(30_000)}});
     let all = records(&mut Generator::of_samples(&json!([sample]).to_string()).unwrap(), 5);
     assert!(all.iter().all(|record| *record == sample));

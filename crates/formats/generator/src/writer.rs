@@ -7,13 +7,13 @@ use jiff::Timestamp;
 use ottla_java::json;
 use ottla_wire::common::random::Random;
 
-use crate::pattern::{Draft, UNLIMITED};
+use crate::pattern::{MatchBuilder, UNLIMITED};
 use crate::shape::{Id, Member, Multiples, ROOT, Shape, Shapes, Size, Text};
 
 /// The work budget for one record. One step is about one byte.
-const STEPS: usize = 16 << 20;
+const MAX_STEPS: usize = 16 << 20;
 /// Below this depth a value is made as small as it may be, so that a recursive one ends.
-const DEEP: usize = 12;
+const SHRINK_DEPTH: usize = 12;
 const MAX_DEPTH: usize = 200;
 /// How many matches of an expression are tried until one has the wanted length.
 const TEXT_ATTEMPTS: usize = 100;
@@ -28,12 +28,12 @@ pub(crate) struct Writer<'a> {
 }
 
 fn too_large() -> String {
-    format!("a record would have more than {} MiB; give its lists and texts smaller lengths", STEPS >> 20)
+    format!("a record would have more than {} MiB; give its lists and texts smaller lengths", MAX_STEPS >> 20)
 }
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(shapes: &'a Shapes, uses: &'a mut [u64], random: &'a mut Random) -> Writer<'a> {
-        Writer { shapes, uses, random, out: Vec::new(), steps: STEPS }
+        Writer { shapes, uses, random, out: Vec::new(), steps: MAX_STEPS }
     }
 
     pub(crate) fn record(&mut self) -> Result<String, String> {
@@ -46,7 +46,7 @@ impl<'a> Writer<'a> {
             return Err(format!("a record would nest deeper than {MAX_DEPTH} levels; a type that contains itself needs a way to end"));
         }
         let (shapes, start, inner) = (self.shapes, self.out.len(), depth + 1);
-        let is_deep = depth > DEEP;
+        let is_deep = depth > SHRINK_DEPTH;
         match &shapes[id] {
             Shape::Literals(texts) => {
                 let text = self.pick(texts);
@@ -70,7 +70,7 @@ impl<'a> Writer<'a> {
                 }
             }
             Shape::Text(text) => self.text(text)?,
-            Shape::Moment { between, format } => {
+            Shape::Timestamp { between, format } => {
                 let moment = Timestamp::from_second(self.between(between.0, between.1)).map_err(|error| error.to_string())?;
                 json::string(&mut self.out, &moment.strftime(format).to_string());
             }
@@ -146,7 +146,7 @@ impl<'a> Writer<'a> {
         let [prefix, suffix] = &text.affixes;
         for _ in 0..TEXT_ATTEMPTS {
             self.spend(prefix.len() + suffix.len())?;
-            let mut draft = Draft { text: prefix.clone(), random: self.random, steps: &mut self.steps };
+            let mut draft = MatchBuilder { text: prefix.clone(), random: self.random, steps: &mut self.steps };
             if (min..=max).contains(&text.pattern.write(min, max, &mut draft).ok_or_else(too_large)?) {
                 json::string(&mut self.out, &(draft.text + suffix));
                 return Ok(());

@@ -1,6 +1,6 @@
 //! Truncates untrusted text for error messages.
 
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
 pub(crate) fn excerpt(text: &str) -> String {
     excerpt_of(text, 300)
@@ -9,7 +9,7 @@ pub(crate) fn excerpt(text: &str) -> String {
 /// Returns the first characters of a string on one line, safe to print to a terminal.
 pub fn excerpt_of(text: &str, characters: usize) -> String {
     match text.char_indices().nth(characters) {
-        Some((end, _)) => format!("{}…", inert::line(&text[..end])),
-        None => inert::line(text).into_owned(),
+        Some((end, _)) => format!("{}…", escape::line(&text[..end])),
+        None => escape::line(text).into_owned(),
     }
 }

@@ -46,7 +46,7 @@ pub fn parse(
 
 /// Returns the records and fields that have tags in the schema's text.
 pub fn find_tags(schema: &dyn Schema) -> Result<Vec<tags::Tagged>, SchemaError> {
-    let mut found = tags::Found::default();
+    let mut found = tags::TagCollector::default();
     match schema.schema_type() {
         SchemaType::Avro => avro::tags::find(schema, &mut found),
         SchemaType::Json => json::tags::find(schema, &mut found),

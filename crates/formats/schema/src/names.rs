@@ -41,7 +41,7 @@ pub fn without_context(name: &str) -> &str {
 }
 
 /// Returns the subject that a client must ask for when `referrer` refers to `subject`. Unlike
-/// [`beside`], it keeps a default context that is spelt out, so that a registry searches no other.
+/// [`resolve_relative`], it keeps a default context that is spelt out, so that a registry searches no other.
 pub fn in_context_of(referrer: &str, subject: &str) -> String {
     if has_context(referrer) && !has_context(subject) { format!(":{}:{subject}", context_of(referrer)) } else { subject.to_owned() }
 }
@@ -75,7 +75,7 @@ pub fn normalize(subject: &str) -> String {
 }
 
 /// Resolves a reference or alias in `parent`'s context, unless it names a non-default context.
-pub fn beside(parent: &str, subject: &str) -> String {
+pub fn resolve_relative(parent: &str, subject: &str) -> String {
     normalize(&join(if context_of(subject) == DEFAULT_CONTEXT { context_of(parent) } else { DEFAULT_CONTEXT }, subject))
 }
 

@@ -50,10 +50,10 @@ const KNOWN: [&str; 14] = [
 ];
 
 pub fn is_registry_property(key: &str) -> bool {
-    key.starts_with(PREFIX) || is_login_property(key) || KNOWN.contains(&key)
+    key.starts_with(PREFIX) || is_auth_property(key) || KNOWN.contains(&key)
 }
 
-pub fn is_login_property(key: &str) -> bool {
+pub fn is_auth_property(key: &str) -> bool {
     ["basic.auth.", "bearer.auth."].iter().any(|group| bare(key).starts_with(group))
 }
 
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn each_spelling_of_a_login_counts() {
+    fn all_credential_property_spellings_are_accepted() {
         const BASIC: &str = "Basic YW5uOnNlY3JldA==";
         assert_eq!(authorization("schema.registry.url=http://ann:secret@a,http://b"), [BASIC, ""]);
         assert_eq!(authorization("schema.registry.url=http://a,http://b\nbasic.auth.user.info=ann:secret"), [BASIC, BASIC]);
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_supported_is_refused_by_name() {
+    fn unsupported_properties_are_rejected_by_name() {
         for (line, expected) in [
             ("basic.auth.credentials.source=SASL_INHERIT", "basic.auth.credentials.source: SASL_INHERIT is not supported"),
             ("bearer.auth.credentials.source=OAUTHBEARER", "bearer.auth.credentials.source: OAUTHBEARER is not supported"),
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_property_gets_a_warning_and_one_of_kafka_none() {
+    fn misspelt_properties_warn_and_kafka_properties_do_not() {
         let config = config("schema.registry.url=http://a\nbasic.auth.userinfo=a:b\nacks=all\nssl.truststore.location=/none").unwrap();
         let expected = "these properties of the schema registry have no effect: basic.auth.userinfo (did you mean basic.auth.user.info?)";
         assert_eq!(config.warnings, [expected]);

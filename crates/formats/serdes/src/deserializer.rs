@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use ottla_schema::avro::{Resolver, Surplus};
+use ottla_schema::avro::{Resolver, ExtraFields};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{Codec, CodecOptions, SchemaType, limits};
 use ottla_wire::internal::sync::Mutex;
@@ -144,7 +144,7 @@ impl Core {
     fn writer(&self, schema: &ResolvedSchema) -> Result<Writer> {
         let parse = |expected| expect_type(schema.registered.schema.schema_type, expected).and_then(|()| schema.parse());
         Ok(match &self.format {
-            Format::Avro(own) => Writer::Avro(Resolver::new(&avro::types(&*parse(SchemaType::Avro)?)?, &own.types, Surplus::Drop)),
+            Format::Avro(own) => Writer::Avro(Resolver::new(&avro::types(&*parse(SchemaType::Avro)?)?, &own.types, ExtraFields::Drop)),
             Format::Protobuf(name) => {
                 let schema = parse(SchemaType::Protobuf)?;
                 Writer::Protobuf(message_path(&*schema, name.as_deref())?, schema)

@@ -102,7 +102,7 @@ impl ResolvedSchema {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct CompatibilityResult {
     pub is_compatible: bool,
     pub messages: Vec<String>,
 }

@@ -3,23 +3,23 @@
 pub use crate::avro::resolve_avro;
 pub use crate::cache::Cache;
 pub use crate::config::{
-    RULES_DISABLED, RegistryConfig, URL, USER_INFO, is_credential, is_login_property, is_registry_property, registry_properties,
+    RULES_DISABLED, RegistryConfig, URL, USER_INFO, is_credential, is_auth_property, is_registry_property, registry_properties,
 };
 pub use crate::decoder::{Decoded, Decoder, unknown_fields_notice};
 pub use crate::encoder::Encoder;
-pub use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Verdict, Version};
+pub use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, CompatibilityResult, Version};
 pub use crate::error::Boxed;
 pub use crate::files::{SchemaFile, SharedFile, Side, load_schema};
-pub use crate::local::{LocalSchema, Publication};
+pub use crate::local::{LocalSchema, PublishMode};
 pub use crate::notices::{Notice, Notices};
 pub use crate::registry::{ChangeGuard, Registry};
-pub use crate::rules::{DISABLE_RULES, Permit, Rule, has_metadata, tell_of_read_rules};
+pub use crate::rules::{DISABLE_RULES, Permit, Rule, has_metadata, warn_about_read_rules};
 pub use crate::subject::{strategy_of_class, subject_name};
 pub use crate::url::RegistryUrl;
-pub use crate::wire::{Frame, Framed, IdPlace, Part, SchemaId};
+pub use crate::wire::{Frame, Framed, IdLocation, Part, SchemaId};
 pub use crate::writers::{Writers, fetch as fetch_writer};
 
 /// Checks a producer's records against their schemas.
 pub mod validation {
-    pub use crate::validation::{Attempt, Rule, TopicValidator, Validator, Verdict, is_refusal};
+    pub use crate::validation::{Attempt, Rule, TopicValidator, Validator, BatchValidity, is_refusal};
 }

@@ -13,7 +13,7 @@ use crate::error::{Boxed, Result, SerdesError, excerpt, invalid_schema};
 use crate::registry::Registry;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Publication {
+pub enum PublishMode {
     /// Registers what the registry lacks.
     Register,
     /// Changes nothing, and fails if the registry lacks something.
@@ -26,7 +26,7 @@ pub struct LocalSchema {
     pub parsed: Arc<dyn Schema>,
     pub text: Arc<str>,
     /// The schema's direct references.
-    needs: Vec<Need>,
+    needs: Vec<UnversionedRef>,
     /// The imports, in dependency order.
     imports: Vec<Import>,
     registered: References,
@@ -39,17 +39,17 @@ pub(crate) struct Import {
     /// The subject. As in other clients, it equals `name` unless that is a relative `$ref`.
     pub(crate) subject: String,
     pub(crate) text: Arc<str>,
-    pub(crate) needs: Vec<Need>,
+    pub(crate) needs: Vec<UnversionedRef>,
 }
 
 impl Import {
-    pub(crate) fn named(name: &str, text: Arc<str>, needs: Vec<Need>) -> Import {
+    pub(crate) fn named(name: &str, text: Arc<str>, needs: Vec<UnversionedRef>) -> Import {
         Import { name: name.to_owned(), subject: name.to_owned(), text, needs }
     }
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Need {
+pub(crate) struct UnversionedRef {
     pub(crate) name: String,
     /// The position of the import, or `None` if the registry provides the name.
     pub(crate) import: Option<usize>,
@@ -64,7 +64,7 @@ impl LocalSchema {
     pub(crate) fn with_imports(
         schema_type: SchemaType,
         text: Arc<str>,
-        needs: Vec<Need>,
+        needs: Vec<UnversionedRef>,
         imports: Vec<Import>,
         registered: References,
     ) -> Result<LocalSchema> {
@@ -83,7 +83,7 @@ impl LocalSchema {
         &'a self,
         registry: &'a Registry,
         subject: &'a str,
-        publication: Publication,
+        publication: PublishMode,
         normalize: bool,
     ) -> Boxed<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
@@ -94,7 +94,7 @@ impl LocalSchema {
 
     /// Returns the subject and the schema of each import that publishing would register.
     pub async fn missing_imports(&self, registry: &Registry, subject: &str, normalize: bool) -> Result<Vec<(String, Arc<dyn Schema>)>> {
-        let mut placement = Placement::new(self, registry, subject, normalize).await?;
+        let mut placement = ImportPublisher::new(self, registry, subject, normalize).await?;
         let mut missing: Vec<(String, Arc<dyn Schema>)> = Vec::new();
         for import in &self.imports {
             let schema = placement.text(&import.text, &import.needs);
@@ -122,12 +122,12 @@ impl LocalSchema {
         &'a self,
         registry: &'a Registry,
         subject: &'a str,
-        publication: Publication,
+        publication: PublishMode,
         normalize: bool,
     ) -> Boxed<'a, Result<SchemaText>> {
         Box::pin(async move {
             const IN_ORDER: &str = "each import is published before the schemas that need it";
-            let mut placement = Placement::new(self, registry, subject, normalize).await?;
+            let mut placement = ImportPublisher::new(self, registry, subject, normalize).await?;
             for import in &self.imports {
                 let schema = placement.text(&import.text, &import.needs).expect(IN_ORDER);
                 let subject = placement.subject(import, Some(&schema)).await?;
@@ -145,7 +145,7 @@ impl LocalSchema {
 }
 
 /// Tracks the subject and version of each import while a schema is published.
-struct Placement<'a> {
+struct ImportPublisher<'a> {
     schema: &'a LocalSchema,
     registry: &'a Registry,
     subject: &'a str,
@@ -158,16 +158,16 @@ struct Placement<'a> {
     in_use: Option<Vec<Reference>>,
 }
 
-impl<'a> Placement<'a> {
-    async fn new(schema: &'a LocalSchema, registry: &'a Registry, subject: &'a str, normalize: bool) -> Result<Placement<'a>> {
+impl<'a> ImportPublisher<'a> {
+    async fn new(schema: &'a LocalSchema, registry: &'a Registry, subject: &'a str, normalize: bool) -> Result<ImportPublisher<'a>> {
         let home = if schema.imports.is_empty() { subject.to_owned() } else { registry.home(subject).await? };
-        Ok(Placement { schema, registry, subject, normalize, home, versions: Vec::new(), in_use: None })
+        Ok(ImportPublisher { schema, registry, subject, normalize, home, versions: Vec::new(), in_use: None })
     }
 
     /// Returns a text with its references, unless the registry lacks one of them.
-    fn text(&self, text: &Arc<str>, needs: &[Need]) -> Option<SchemaText> {
+    fn text(&self, text: &Arc<str>, needs: &[UnversionedRef]) -> Option<SchemaText> {
         let mut references = Vec::new();
-        for Need { name, import } in needs {
+        for UnversionedRef { name, import } in needs {
             references.extend(match import {
                 Some(import) => {
                     let (subject, version) = self.versions[*import].clone()?;
@@ -207,7 +207,7 @@ impl<'a> Placement<'a> {
         }
         if let Some(schema) = schema.filter(|_| choices.len() > 1) {
             for choice in choices {
-                if answered(self.registry.look_up(&in_context_of(&self.home, choice), schema, self.normalize).await)?.is_some() {
+                if if_visible(self.registry.look_up(&in_context_of(&self.home, choice), schema, self.normalize).await)?.is_some() {
                     return Ok(choice.clone());
                 }
             }
@@ -222,18 +222,18 @@ impl<'a> Placement<'a> {
             return Ok(name.clone());
         }
         let Some(unshared) = unshared else { return Ok(subject.clone()) };
-        let is_taken = is_used(&unshared) || answered(self.registry.versions(&in_context_of(&self.home, subject), false).await)?.is_some();
+        let is_taken = is_used(&unshared) || if_visible(self.registry.versions(&in_context_of(&self.home, subject), false).await)?.is_some();
         Ok(if is_taken { unshared } else { subject.clone() })
     }
 
     async fn references_in_use(&self) -> Result<Vec<Reference>> {
-        let latest = answered(self.registry.own_version(self.subject, Version::Latest, false).await)?;
+        let latest = if_visible(self.registry.own_version(self.subject, Version::Latest, false).await)?;
         let mut waiting = latest.map(|latest| latest.schema.references).unwrap_or_default();
         let (mut in_use, mut fetched) = (Vec::new(), HashSet::new());
         while let Some(reference) = waiting.pop() {
             if fetched.len() < limits::DEPENDENCIES && fetched.insert(reference.subject.clone()) {
                 let subject = in_context_of(&self.home, &reference.subject);
-                let found = answered(self.registry.version(&subject, Version::Number(reference.version), true).await)?;
+                let found = if_visible(self.registry.version(&subject, Version::Number(reference.version), true).await)?;
                 waiting.extend(found.map(|found| found.schema.references).unwrap_or_default());
             }
             in_use.push(reference);
@@ -243,7 +243,7 @@ impl<'a> Placement<'a> {
 }
 
 /// Returns `None` for HTTP 403 to 500, which registries use for missing or forbidden items.
-fn answered<T>(answer: Result<T>) -> Result<Option<T>> {
+fn if_visible<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
         Err(SerdesError::Registry { status: 403..=500, .. }) => Ok(None),
         answer => answer.map(Some),
@@ -251,12 +251,12 @@ fn answered<T>(answer: Result<T>) -> Result<Option<T>> {
 }
 
 /// Lists the transitive imports in dependency order. As in a registry, the first of a name wins.
-pub(crate) fn reached<'a>(needs: &'a [Need], imports: &'a [Import]) -> Vec<(&'a str, usize)> {
+pub(crate) fn transitive_imports<'a>(needs: &'a [UnversionedRef], imports: &'a [Import]) -> Vec<(&'a str, usize)> {
     let (mut order, mut names) = (Vec::new(), HashSet::new());
     let mut path = vec![(None, needs.iter())];
     while let Some((_, left)) = path.last_mut() {
         match left.next() {
-            Some(Need { name, import: Some(import) }) if names.insert(name) => {
+            Some(UnversionedRef { name, import: Some(import) }) if names.insert(name) => {
                 path.push((Some((name.as_str(), *import)), imports[*import].needs.iter()));
             }
             Some(_) => {}
@@ -266,8 +266,8 @@ pub(crate) fn reached<'a>(needs: &'a [Need], imports: &'a [Import]) -> Vec<(&'a 
     order
 }
 
-fn dependencies(registered: &References, needs: &[Need], imports: &[Import]) -> Vec<Dependency> {
-    let local = reached(needs, imports).into_iter();
+fn dependencies(registered: &References, needs: &[UnversionedRef], imports: &[Import]) -> Vec<Dependency> {
+    let local = transitive_imports(needs, imports).into_iter();
     let local = local.map(|(name, import)| Dependency { name: name.to_owned(), text: Arc::clone(&imports[import].text) });
     registered.dependencies.iter().cloned().chain(local).collect()
 }
@@ -277,12 +277,12 @@ async fn publish(
     registry: &Registry,
     subject: &str,
     schema: &SchemaText,
-    publication: Publication,
+    publication: PublishMode,
     normalize: bool,
 ) -> Result<RegisteredSchema> {
     let published = match registry.look_up(subject, schema, normalize).await {
         // Some registries do not use 404 for an unknown schema, and some users may only write.
-        Err(SerdesError::Registry { status: 403..=500, .. }) if publication == Publication::Register => {
+        Err(SerdesError::Registry { status: 403..=500, .. }) if publication == PublishMode::Register => {
             registry.register(subject, schema, normalize).await
         }
         found => found,

@@ -11,9 +11,9 @@ use crate::error::excerpt;
 /// The logger name. Services log it unchanged, so users can set its level.
 const LOGGER: &str = "ottla::serdes";
 /// Further notices are dropped, because a topic may have any number of schemas.
-const MOST: usize = 20;
+const MAX_NOTICES: usize = 20;
 /// The higher limit for long-running services, which see more schemas than CLI tools.
-const MOST_LOGGED: usize = 1_000;
+const MAX_LOGGED: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
@@ -60,7 +60,7 @@ impl Notices {
 
     fn add(&self, mut notice: Notice) {
         let (told, new) = &mut *self.0.lists.lock();
-        let most = if self.0.is_logged { MOST_LOGGED } else { MOST };
+        let most = if self.0.is_logged { MAX_LOGGED } else { MAX_NOTICES };
         if told.len() > most || !told.insert(notice.text.clone()) {
             return;
         }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::cache::Cache;
 use crate::config::RegistryConfig;
-use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Verdict, Version, int};
+use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, CompatibilityResult, Version, int};
 use crate::error::{Boxed, Result, SerdesError, excerpt};
 use crate::transport::Transport;
 use crate::url::RegistryUrl;
@@ -29,10 +29,10 @@ pub type ChangeGuard = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// The client of one registry. Clones share their connections.
 #[derive(Clone)]
-pub struct Registry(Arc<Shared>, Marks);
+pub struct Registry(Arc<Shared>, PerCloneFlags);
 
 #[derive(Clone, Copy)]
-struct Marks {
+struct PerCloneFlags {
     is_discovered: bool,
     ignores_rules: bool,
 }
@@ -52,13 +52,13 @@ impl fmt::Debug for Registry {
 impl Registry {
     /// Connects only when the first request is sent.
     pub fn new(config: RegistryConfig, guard: Option<ChangeGuard>) -> Registry {
-        let marks = Marks { is_discovered: false, ignores_rules: config.ignores_rules };
+        let marks = PerCloneFlags { is_discovered: false, ignores_rules: config.ignores_rules };
         Registry(Arc::new(Shared { transport: Transport::new(config), guard, referenced: Mutex::default() }), marks)
     }
 
     /// Marks the registry as auto-discovered, which means that it may be unrelated to a topic.
     pub fn discovered(self) -> Registry {
-        Registry(self.0, Marks { is_discovered: true, ..self.1 })
+        Registry(self.0, PerCloneFlags { is_discovered: true, ..self.1 })
     }
 
     pub fn is_discovered(&self) -> bool {
@@ -67,7 +67,7 @@ impl Registry {
 
     /// Does what [`RULES_DISABLED`](crate::config::RULES_DISABLED) does, if `ignores` is true.
     pub fn ignoring_rules(self, ignores: bool) -> Registry {
-        Registry(self.0, Marks { ignores_rules: ignores || self.1.ignores_rules, ..self.1 })
+        Registry(self.0, PerCloneFlags { ignores_rules: ignores || self.1.ignores_rules, ..self.1 })
     }
 
     /// Returns whether writers may leave out the rules of schemas.
@@ -102,7 +102,7 @@ impl Registry {
 
     pub async fn version(&self, subject: &str, version: Version, deleted: bool) -> Result<RegisteredSchema> {
         let path = with_query(format!("/subjects/{}/versions/{version}", segment(subject)?), &[flag("deleted", deleted)]);
-        self.understood(RegisteredSchema::from_json(self.get(path).await?))
+        self.expect_valid(RegisteredSchema::from_json(self.get(path).await?))
     }
 
     /// As [`Registry::version`], but a subject of the same name in another context does not count.
@@ -127,7 +127,7 @@ impl Registry {
             SchemaId::Id(id) => with_query(format!("/schemas/ids/{id}"), &[("subject", subject)]),
             SchemaId::Guid(guid) => format!("/schemas/guids/{guid}"),
         };
-        let mut found = self.understood(RegisteredSchema::from_json(self.get(path).await?))?;
+        let mut found = self.expect_valid(RegisteredSchema::from_json(self.get(path).await?))?;
         match id {
             SchemaId::Id(id) => found.id = Some(id),
             SchemaId::Guid(guid) => found.guid = Some(guid),
@@ -157,7 +157,7 @@ impl Registry {
     pub async fn look_up(&self, subject: &str, schema: &SchemaText, normalize: bool) -> Result<RegisteredSchema> {
         let path = with_query(format!("/subjects/{}", segment(subject)?), &[flag("normalize", normalize)]);
         let found =
-            self.understood(RegisteredSchema::from_json(self.0.transport.call(Method::POST, path, Some(schema.to_json())).await?))?;
+            self.expect_valid(RegisteredSchema::from_json(self.0.transport.call(Method::POST, path, Some(schema.to_json())).await?))?;
         self.confine(subject, found).await
     }
 
@@ -182,7 +182,7 @@ impl Registry {
         Box::pin(async move {
             let path = with_query(format!("/subjects/{}/versions", segment(subject)?), &[flag("normalize", normalize)]);
             let answer = self.change(Method::POST, path, Some(schema.to_json())).await?;
-            let id = self.understood(int(&answer["id"]))?;
+            let id = self.expect_valid(int(&answer["id"]))?;
             let registered = match RegisteredSchema::from_json(answer) {
                 Some(registered) if registered.version.is_some_and(|version| version > 0) => registered,
                 // Older registries answer with the id alone.
@@ -193,13 +193,13 @@ impl Registry {
     }
 
     /// Checks compatibility with one version, or with those that the subject's level requires.
-    pub async fn compatibility(&self, subject: &str, version: Option<Version>, schema: &SchemaText, normalize: bool) -> Result<Verdict> {
+    pub async fn compatibility(&self, subject: &str, version: Option<Version>, schema: &SchemaText, normalize: bool) -> Result<CompatibilityResult> {
         let version = version.map(|version| format!("/{version}")).unwrap_or_default();
         let path = format!("/compatibility/subjects/{}/versions{version}", segment(subject)?);
         let path = with_query(path, &[flag("verbose", true), flag("normalize", normalize)]);
         let answer = self.0.transport.call(Method::POST, path, Some(schema.to_json())).await?;
         let messages = answer["messages"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
-        Ok(Verdict { is_compatible: self.understood(answer["is_compatible"].as_bool())?, messages })
+        Ok(CompatibilityResult { is_compatible: self.expect_valid(answer["is_compatible"].as_bool())?, messages })
     }
 
     /// Returns the versions that were deleted. A permanent deletion must follow a soft one.
@@ -333,11 +333,11 @@ impl Registry {
     }
 
     fn list<T>(&self, answer: Value, item: fn(Value) -> Option<T>) -> Result<Vec<T>> {
-        let Value::Array(items) = answer else { return self.understood(None) };
-        self.understood(items.into_iter().map(item).collect())
+        let Value::Array(items) = answer else { return self.expect_valid(None) };
+        self.expect_valid(items.into_iter().map(item).collect())
     }
 
-    fn understood<T>(&self, answer: Option<T>) -> Result<T> {
+    fn expect_valid<T>(&self, answer: Option<T>) -> Result<T> {
         answer.ok_or_else(|| SerdesError::Protocol(format!("{} does not answer as a schema registry does; check the URL", self.url())))
     }
 }

@@ -12,7 +12,7 @@ use crate::entities::{RegisteredSchema, Version};
 use crate::error::{Boxed, Result, SerdesError, excerpt};
 use crate::notices::Notices;
 use crate::registry::Registry;
-use crate::wire::{Frame, IdPlace, SchemaId};
+use crate::wire::{Frame, IdLocation, SchemaId};
 
 /// The error hint for producers that accept the registry client's properties directly.
 pub const DISABLE_RULES: &str = "set rule.executors._default_.disabled=true";
@@ -98,12 +98,12 @@ impl Permit {
     }
 
     /// Returns a schema's record framing, or fails if it has a write rule. `path` is for Protobuf.
-    pub fn frame(self, registered: &RegisteredSchema, place: IdPlace, path: &[i32]) -> Result<Frame> {
+    pub fn frame(self, registered: &RegisteredSchema, place: IdLocation, path: &[i32]) -> Result<Frame> {
         self.check(&registered.id.map_or("the schema".to_owned(), |id| format!("schema {id}")), &[rule_set(registered)])?;
         match (place, registered.id) {
-            (IdPlace::Header(part), _) => Frame::in_header(part, registered.guid, path),
-            (IdPlace::Prefix, Some(id)) => Ok(Frame::in_front(id, path)),
-            (IdPlace::Prefix, None) => Err(SerdesError::Protocol("the registry returned no schema id".to_owned())),
+            (IdLocation::Header(part), _) => Frame::in_header(part, registered.guid, path),
+            (IdLocation::Prefix, Some(id)) => Ok(Frame::in_front(id, path)),
+            (IdLocation::Prefix, None) => Err(SerdesError::Protocol("the registry returned no schema id".to_owned())),
         }
     }
 
@@ -116,7 +116,7 @@ impl Permit {
 }
 
 /// Adds a notice if the schema that wrote a record has a rule for readers, unless rules are off.
-pub fn tell_of_read_rules(registry: &Registry, id: SchemaId, registered: &RegisteredSchema, notices: &Notices) {
+pub fn warn_about_read_rules(registry: &Registry, id: SchemaId, registered: &RegisteredSchema, notices: &Notices) {
     if let Some(rule) = first_rule(&[rule_set(registered)], |mode| mode != "WRITE").filter(|_| !registry.ignores_rules()) {
         notices.warn(&format!(
             "schema {id} has the rule {rule} for readers, and ottla runs no rules; its records are read as they are stored"
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_enabled_rule_of_writers_counts() {
+    fn only_enabled_write_rules_block_a_producer() {
         for (rule_set, expected) in [
             (json!({"domainRules": [{"name": "r", "type": "CEL"}]}), true),
             (json!({"domainRules": [{"name": "r", "mode": "WRITE"}], "enableAt": "CLIENT"}), true),

@@ -8,7 +8,7 @@ use prost_reflect::{FileDescriptor, MessageDescriptor};
 use crate::entities::References;
 use crate::error::{Result, SerdesError, invalid_schema};
 use crate::files::load_schema;
-use crate::local::{Import, LocalSchema, Need};
+use crate::local::{Import, LocalSchema, UnversionedRef};
 
 /// An Avro, Protobuf or JSON schema, with the schemas that it imports.
 #[derive(Clone, Debug)]
@@ -86,7 +86,7 @@ fn import(file: &FileDescriptor, imports: &mut Vec<Import>) -> Result<Import> {
             let printed = import(&dependency, imports)?;
             imports.push(printed);
         }
-        needs.push(Need { name: dependency.name().to_owned(), import: imports.iter().position(|known| known.name == dependency.name()) });
+        needs.push(UnversionedRef { name: dependency.name().to_owned(), import: imports.iter().position(|known| known.name == dependency.name()) });
     }
     Ok(Import::named(file.name(), protobuf::descriptor_text(file).map_err(invalid_schema)?.into(), needs))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_schema::avro::binary::drop_length;
-use ottla_schema::avro::{Resolver, Surplus};
+use ottla_schema::avro::{Resolver, ExtraFields};
 use ottla_schema::compatibility::Policy;
 use ottla_schema::{Codec, CodecOptions, SchemaType};
 use ottla_wire::internal::sync::Mutex;
@@ -17,12 +17,12 @@ use crate::cache::Cache;
 use crate::client::RegistryClient;
 use crate::entities::Version;
 use crate::error::{Boxed, Result, SerdesError, excerpt, invalid_record, invalid_schema};
-use crate::local::Publication;
+use crate::local::PublishMode;
 use crate::registry::Registry;
 use crate::rules::{DISABLE_RULES, Permit};
 use crate::schema::{Schema, expect_type, message_path};
 use crate::subject::{SubjectNameStrategy, subject_name};
-use crate::wire::{Frame, IdPlace, Part};
+use crate::wire::{Frame, IdLocation, Part};
 
 const KEEP_LATEST_FOR: Duration = Duration::from_secs(60);
 const KEEP_FAILURES_FOR: Duration = Duration::from_secs(5);
@@ -74,10 +74,10 @@ struct Core {
 /// How the records of one topic are written.
 struct Target {
     frame: Frame,
-    finish: Finish,
+    finish: PostProcessing,
 }
 
-enum Finish {
+enum PostProcessing {
     Keep,
     /// Remove the length prefix of top-level Avro `bytes`.
     DropLength,
@@ -207,27 +207,27 @@ impl Core {
                 (latest.registered, parsed.map_err(|error| error.about(format_args!("the latest version of {subject}")))?)
             }
             choice => {
-                let publication = if choice == SchemaChoice::Register { Publication::Register } else { Publication::LookUp };
+                let publication = if choice == SchemaChoice::Register { PublishMode::Register } else { PublishMode::LookUp };
                 (own.publish(&self.registry, &subject, publication, self.normalize).await?, Arc::clone(&own.parsed))
             }
         };
         let (path, finish) = match (schema.schema_type(), &self.avro) {
             // Use the registry's text, because normalizing can change a message's index.
             (SchemaType::Protobuf, _) if self.normalize && self.choice != SchemaChoice::Latest => {
-                (message_path(&*self.registry.resolve(registered.clone()).await?.parse()?, name.as_deref())?, Finish::Keep)
+                (message_path(&*self.registry.resolve(registered.clone()).await?.parse()?, name.as_deref())?, PostProcessing::Keep)
             }
-            (SchemaType::Protobuf, _) => (message_path(&*schema, name.as_deref())?, Finish::Keep),
+            (SchemaType::Protobuf, _) => (message_path(&*schema, name.as_deref())?, PostProcessing::Keep),
             (SchemaType::Json, _) => {
                 let options = CodecOptions { validate: true, ..CodecOptions::default() };
-                (Vec::new(), Finish::Validate(schema.codec(&options).map_err(invalid_schema)?))
+                (Vec::new(), PostProcessing::Validate(schema.codec(&options).map_err(invalid_schema)?))
             }
             (SchemaType::Avro, Some(own)) if self.choice == SchemaChoice::Latest => {
-                (Vec::new(), Finish::Resolve(Resolver::new(&own.types, &avro::types(&*schema)?, Surplus::Refuse)))
+                (Vec::new(), PostProcessing::Resolve(Resolver::new(&own.types, &avro::types(&*schema)?, ExtraFields::Refuse)))
             }
-            (SchemaType::Avro, Some(own)) if own.types.is_bare() => (Vec::new(), Finish::DropLength),
-            (SchemaType::Avro, _) => (Vec::new(), Finish::Keep),
+            (SchemaType::Avro, Some(own)) if own.types.is_bare() => (Vec::new(), PostProcessing::DropLength),
+            (SchemaType::Avro, _) => (Vec::new(), PostProcessing::Keep),
         };
-        let place = if self.is_id_in_header { IdPlace::Header(self.part) } else { IdPlace::Prefix };
+        let place = if self.is_id_in_header { IdLocation::Header(self.part) } else { IdLocation::Prefix };
         Ok(Target { frame: permit.frame(&registered, place, &path)?, finish })
     }
 
@@ -251,9 +251,9 @@ impl Target {
     fn finish(&self, mut bytes: Vec<u8>) -> Result<Serialized> {
         let data = &bytes[self.frame.prefix.len()..];
         match &self.finish {
-            Finish::Keep => {}
-            Finish::DropLength => drop_length(&mut bytes, self.frame.prefix.len()),
-            Finish::Resolve(resolver) => {
+            PostProcessing::Keep => {}
+            PostProcessing::DropLength => drop_length(&mut bytes, self.frame.prefix.len()),
+            PostProcessing::Resolve(resolver) => {
                 let mut resolved = self.frame.prefix.clone();
                 resolver.resolve(data, &mut resolved).map_err(|error| invalid_record(error).about("the latest version"))?;
                 bytes = resolved;
@@ -261,7 +261,7 @@ impl Target {
                     drop_length(&mut bytes, self.frame.prefix.len());
                 }
             }
-            Finish::Validate(codec) => codec.decode(&[], data, &mut Vec::new()).map_err(invalid_record)?,
+            PostProcessing::Validate(codec) => codec.decode(&[], data, &mut Vec::new()).map_err(invalid_record)?,
         }
         Ok(Serialized { bytes, headers: self.frame.header.iter().cloned().collect() })
     }

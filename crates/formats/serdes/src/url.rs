@@ -85,14 +85,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_is_shown_without_its_login() {
+    fn a_url_is_displayed_without_credentials() {
         let urls = RegistryUrl::parse_list("HTTPS://ann:p%2F@ss@Host/apis/ccompat/v7/ , localhost:8081,").unwrap();
         assert_eq!(urls.iter().map(ToString::to_string).collect::<Vec<_>>(), ["https://Host/apis/ccompat/v7", "http://localhost:8081"]);
         assert_eq!((urls[0].address.as_str(), urls[0].user_info.as_ref().unwrap().expose()), ("host:443", "ann:p/@ss"));
     }
 
     #[test]
-    fn what_could_send_a_password_astray_is_refused() {
+    fn urls_that_could_leak_a_password_are_rejected() {
         for text in
             ["", "registry:8081", "ftp://h", "http://", "http://h:x", "http://h:99999", "http://h/?a", "http://u:1/2@h", "http://u:1,2@h"]
         {

@@ -59,7 +59,7 @@ impl fmt::Display for SchemaId {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum IdPlace {
+pub enum IdLocation {
     #[default]
     Prefix,
     /// The GUID is in the header for this part.
@@ -193,14 +193,14 @@ mod tests {
     }
 
     #[test]
-    fn text_and_short_numbers_name_no_schema() {
+    fn text_and_short_numbers_have_no_schema_id() {
         for bytes in [&b""[..], b"{\"a\": 1}", &[0, 0, 0, 7], &[0, 0xff, 0, 0, 0, 0], &[1; 16]] {
             assert!(Framed::read(Part::Value, &[], bytes).is_none(), "{bytes:?}");
         }
     }
 
     #[test]
-    fn a_missing_path_is_certain_only_with_one_message() {
+    fn missing_indexes_are_unambiguous_only_with_one_message() {
         let read = |after_id: &[u8], paths: &[&[i32]]| {
             let (bytes, mut buffer) = ([&[0, 0, 0, 0, 1], after_id].concat(), [0; limits::DEPTH]);
             let message = Framed::read(Part::Value, &[], &bytes).unwrap().certain_message(&mut buffer, |path| paths.contains(&path));

@@ -12,7 +12,7 @@ use crate::entities::ResolvedSchema;
 use crate::error::{Boxed, Result, SerdesError};
 use crate::notices::Notices;
 use crate::registry::Registry;
-use crate::rules::tell_of_read_rules;
+use crate::rules::warn_about_read_rules;
 use crate::wire::{Part, SchemaId};
 
 const KEEP_FAILURES_FOR: Duration = Duration::from_secs(30);
@@ -80,7 +80,7 @@ pub fn fetch<'a>(
             }
             error
         })?;
-        tell_of_read_rules(registry, id, &registered, notices);
+        warn_about_read_rules(registry, id, &registered, notices);
         registry.resolve(registered).await
     })
 }
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_unknown_id_is_remembered_for_a_while_and_hides_no_other() {
+    async fn an_unknown_id_is_cached_briefly_without_affecting_others() {
         let unknown = SerdesError::Registry { status: 404, error_code: 40403, message: String::new() };
         let mut writers = Writers::default();
         assert_eq!(requests(&mut writers, std::iter::repeat_n(7, 1_000), &unknown), 1);
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_registry_that_is_down_is_left_alone_and_known_schemas_still_work() {
+    async fn an_outage_causes_a_backoff_and_cached_schemas_still_work() {
         let down = SerdesError::Unavailable("down".to_owned());
         let mut writers = Writers::default();
         writers.put("t", SchemaId::Id(0), Ok(((), 1)));

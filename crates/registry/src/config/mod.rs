@@ -1,6 +1,6 @@
 //! The configuration of an instance, under the keys of Confluent's registry.
 
-mod leftovers;
+mod unused_keys;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use ottla_client::{ClientConfig, ClientKind};
 use ottla_schema::compatibility::Level;
 use ottla_security::internal::http_client;
 use ottla_security::tls::ClientTls;
-use ottla_service::browsers::Names;
+use ottla_service::browsers::AllowedHosts;
 use ottla_service::http_server;
 use ottla_service::logins::Users;
 use ottla_service::rest_config::access;
@@ -112,7 +112,7 @@ impl Config {
             warnings,
         };
         config.warnings.extend(config.client.warnings().iter().map(|warning| format!("kafkastore: {warning}")));
-        config.warnings.extend(leftovers::finish(keys)?);
+        config.warnings.extend(unused_keys::finish(keys)?);
         Ok(config)
     }
 }
@@ -133,13 +133,13 @@ fn inter_instance(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::Result<usi
 
 fn http(keys: &mut Keys, users: Option<Users>, own: Vec<String>) -> anyhow::Result<http_server::Options> {
     // A registry needs few files besides its connections.
-    let mut limits = http_server::Limits::with_part_of_files(2);
+    let mut limits = http_server::Limits::with_fd_fraction(2);
     limits.read_timeout = keys.number("idle.timeout.ms")?.map_or(limits.read_timeout, Duration::from_millis);
     if keys.boolean("size.limit.filter.enabled")? == Some(true) {
         limits.body_bytes = keys.number("size.limit.filter.max.request.body.size")?.unwrap_or(1 << 20);
         limits.all_bodies_bytes = limits.all_bodies_bytes.max(limits.body_bytes);
     }
-    let (name, names) = ("schema-registry", Names { own, key: "host.name", include_private: true, pages: None });
+    let (name, names) = ("schema-registry", AllowedHosts { own, key: "host.name", include_private: true, pages: None });
     Ok(http_server::Options { name, names, logins: access::logins(keys, users, name, JAVA_OPTIONS)?, cors: access::cors(keys)?, limits })
 }
 
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_secure_something_is_obeyed_or_refused() {
+    fn security_settings_are_applied_or_rejected() {
         for (text, named) in [
             ("resource.extension.class=com.example.Security", "resource.extension.class"),
             ("metadata.encoder.secret=hunter2", "metadata.encoder.secret"),

@@ -23,7 +23,7 @@ pub(super) fn shown(schemas: Schemas<'_>, call: &Call, version: &Version) -> Res
     }
     if call.text("referenceFormat") == Some("qualified") {
         for reference in &mut content.references {
-            reference.subject = names::beside(&version.subject, &reference.subject);
+            reference.subject = names::resolve_relative(&version.subject, &reference.subject);
         }
     }
     Ok(content)
@@ -70,9 +70,9 @@ pub(super) fn registered(version: &Version, content: &Content) -> Value {
     object(fields)
 }
 
-/// Builds the response to a lookup by id or, if `with_place` is false, by GUID.
-pub(super) fn schema(version: &Version, content: &Content, with_place: bool, max_id: Option<i32>) -> Value {
-    let mut fields = if with_place { vec![("subject", json!(*version.subject)), ("version", json!(version.number))] } else { Vec::new() };
+/// Builds the response to a lookup by id or, if `with_subject` is false, by GUID.
+pub(super) fn schema(version: &Version, content: &Content, with_subject: bool, max_id: Option<i32>) -> Value {
+    let mut fields = if with_subject { vec![("subject", json!(*version.subject)), ("version", json!(version.number))] } else { Vec::new() };
     let [schema_type, references, metadata, rule_set, text] = content.to_fields();
     fields.extend([("guid", version.guid.to_string().into()), schema_type, text, references, metadata, rule_set, ("maxId", json!(max_id))]);
     fields.extend(state(version));

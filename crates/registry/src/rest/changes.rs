@@ -11,7 +11,7 @@ use crate::rules::error::{ApiError, Result};
 use crate::rules::parser::Schemas;
 use crate::rules::plan::Plan;
 use crate::rules::register::Registration;
-use crate::rules::tags::Tagging;
+use crate::rules::tags::TagEdits;
 use crate::rules::{delete, scopes};
 use crate::store::Store;
 use crate::store::config::{Mode, REQUESTED_LEVEL, STORED_LEVEL};
@@ -22,9 +22,9 @@ fn fields(body: &Value) -> Result<Fields<'_>> {
 }
 
 /// Parses a registration request and its tag edits.
-fn registration(store: &Store, call: &Call, body: &Value) -> Result<(Registration, Tagging)> {
+fn registration(store: &Store, call: &Call, body: &Value) -> Result<(Registration, TagEdits)> {
     let fields = fields(body)?;
-    let tagging = Tagging {
+    let tagging = TagEdits {
         added: tag_list(fields, "schemaTagsToAdd")?,
         removed: tag_list(fields, "schemaTagsToRemove")?,
         propagates: fields.flag("propagateSchemaTags") == Ok(Some(true)),
@@ -84,7 +84,7 @@ pub(super) fn register(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Re
 pub(super) fn edit_tags(schemas: Schemas<'_>, call: &Call, plan: &mut Plan) -> Result<String> {
     let body = call.json()?;
     let fields = fields(&body)?;
-    let tagging = Tagging { added: tag_list(fields, "tagsToAdd")?, removed: tag_list(fields, "tagsToRemove")?, propagates: false };
+    let tagging = TagEdits { added: tag_list(fields, "tagsToAdd")?, removed: tag_list(fields, "tagsToRemove")?, propagates: false };
     let metadata = fields.get("metadata").map(Metadata::from_json).transpose().map_err(ApiError::bad_request)?;
     let version = fields.int("newVersion").map_err(ApiError::bad_request)?.filter(|number| *number != 0);
 

@@ -6,7 +6,7 @@ mod call;
 mod changes;
 mod media;
 mod reads;
-mod rights;
+mod authorization;
 mod routes;
 #[cfg(test)]
 mod tests;
@@ -21,13 +21,13 @@ use hyper::{Request, StatusCode};
 use ottla_schema::limits;
 use ottla_service::caller::Caller;
 use ottla_service::routes::list_methods;
-use ottla_service::shares::Turns;
+use ottla_service::shares::FairSemaphore;
 use serde_json::json;
 
 use self::call::Call;
-use self::rights::Need;
+use self::authorization::Permission;
 pub(crate) use self::routes::rules;
-use self::routes::{Change, Found, Handler};
+use self::routes::{Change, RouteMatch, Handler};
 use crate::backend::{Backend, WriteError};
 use crate::rules::error::{ApiError, Result};
 use crate::rules::parser::{Cache, Schemas};
@@ -48,9 +48,9 @@ struct Api {
     backend: Arc<dyn Backend<Store>>,
     cache: Cache,
     /// Bounds the slow work that runs at once, and with it the memory of the parsers.
-    workers: Turns,
+    workers: FairSemaphore,
     /// Queues changes fairly, so that one busy client cannot starve others.
-    changes: Turns,
+    changes: FairSemaphore,
 }
 
 impl Router {
@@ -58,7 +58,7 @@ impl Router {
         let cache = Cache::new(backend.store().read().settings().cache_size);
         // With at least two, one slow schema does not hold up all others.
         let workers = std::thread::available_parallelism().map_or(2, NonZero::get).clamp(2, 8);
-        Router(Arc::new(Api { backend, cache, workers: Turns::new(workers, workers), changes: Turns::new(usize::from(u16::MAX), 2) }))
+        Router(Arc::new(Api { backend, cache, workers: FairSemaphore::new(workers, workers), changes: FairSemaphore::new(usize::from(u16::MAX), 2) }))
     }
 
     pub(crate) async fn answer(&self, request: Request<Bytes>) -> Response {
@@ -101,8 +101,8 @@ impl Api {
         }
         let call = Arc::new(Call::new(&head.uri, body, caller)?);
         let (route, need) = match routes::find(&head.method, &call)? {
-            Found::Route(route) => route,
-            Found::Methods(methods) => {
+            RouteMatch::Route(route) => route,
+            RouteMatch::Methods(methods) => {
                 return Ok(list_methods(&head.method, &methods, || refusal(&ApiError::new(405, "HTTP 405 Method Not Allowed"))));
             }
         };
@@ -117,7 +117,7 @@ impl Api {
         if needs_latest {
             self.backend.catch_up().await;
         }
-        rights::check(&self.schemas().read(), &call, need)?;
+        authorization::check(&self.schemas().read(), &call, need)?;
         let is_small = call.body.len() <= QUICK_BODY_BYTES;
         let quickly = |answer: fn(&Store, &Call) -> Option<String>| is_small.then(|| answer(&self.schemas().read(), &call)).flatten();
         Ok(success(match route {
@@ -174,13 +174,13 @@ impl Api {
         })
     }
 
-    async fn change(self: &Arc<Api>, head: Parts, call: &Arc<Call>, change: Change, need: Need) -> Result<Response> {
+    async fn change(self: &Arc<Api>, head: Parts, call: &Arc<Call>, change: Change, need: Permission) -> Result<Response> {
         let own_turn = self.changes.take(call.caller.holder()).await;
         let error = match self.backend.turn().await {
             Ok(mut turn) => {
                 let planned = self.in_worker(call, move |schemas, call| {
                     // Authorize again: an alias may have been retargeted while this request waited.
-                    rights::check(&schemas.read(), call, need)?;
+                    authorization::check(&schemas.read(), call, need)?;
                     let mut plan = Plan::default();
                     let body = change(schemas, call, &mut plan)?;
                     Ok((body, plan.into_records(&schemas.read())))

@@ -10,7 +10,7 @@ use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use super::call::Call;
-use super::{bodies, rights};
+use super::{bodies, authorization};
 use crate::rules::error::{ApiError, INVALID_SCHEMA, Result};
 use crate::rules::parser::{Purpose, Schemas};
 use crate::rules::{compatibility, lookup};
@@ -38,7 +38,7 @@ pub(super) fn subjects(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     let store = schemas.read();
     let subjects = store.subjects(&prefix).filter(|(_, versions)| is_listed(versions.values().rev().all(|version| version.deleted)));
     let mut subjects: Vec<&str> = subjects.map(|(subject, _)| &**subject).collect();
-    subjects.retain(|subject| rights::sees(&store, call, subject));
+    subjects.retain(|subject| authorization::sees(&store, call, subject));
     subjects.shared_sort();
     list(call.page(subjects, store.settings().subject_search)?)
 }
@@ -58,7 +58,7 @@ pub(super) fn versions(schemas: Schemas<'_>, call: &Call) -> Result<String> {
 
 pub(super) fn requested_version(store: &Store, call: &Call, with_deleted: bool) -> Result<Arc<Version>> {
     let version = lookup::by_number(store, &call.subject(store), call.version()?, with_deleted)?;
-    rights::require_version(store, call, &version).map(|()| version)
+    authorization::require_version(store, call, &version).map(|()| version)
 }
 
 pub(super) fn version(schemas: Schemas<'_>, call: &Call) -> Result<String> {
@@ -76,7 +76,7 @@ pub(super) fn referenced_by(schemas: Schemas<'_>, call: &Call) -> Result<String>
     let store = schemas.read();
     let (version, with_deleted) = (requested_version(&store, call, true)?, call.flag("deleted"));
     let referrers =
-        store.referrers(&version).filter(|referrer| (with_deleted || !referrer.deleted) && rights::sees_version(&store, call, referrer));
+        store.referrers(&version).filter(|referrer| (with_deleted || !referrer.deleted) && authorization::sees_version(&store, call, referrer));
     let ids: BTreeSet<_> = referrers.map(|referrer| (names::context_of(&referrer.subject), referrer.id)).collect_set();
     list(call.page(ids, store.settings().schema_search)?.map(|(_, id)| id))
 }
@@ -88,7 +88,7 @@ pub(super) fn latest_with_metadata(schemas: Schemas<'_>, call: &Call) -> Result<
     let fits = |content: &Content| content.metadata.is_some() && wanted.iter().all(|(key, value)| content.property(key) == Some(value));
     let version = store.versions(&subject).rfind(|version| (with_deleted || !version.deleted) && fits(&version.content)).cloned();
     let version = version.ok_or_else(|| lookup::missing(&store, &subject, with_deleted, ApiError::schema_not_found()))?;
-    rights::require_version(&store, call, &version)?;
+    authorization::require_version(&store, call, &version)?;
     drop(store);
     show(schemas, call, &version)
 }
@@ -139,7 +139,7 @@ pub(super) fn compatibility(schemas: Schemas<'_>, call: &Call) -> Result<String>
 /// Returns whether the first scope searched has the id or GUID, so that no catch-up is needed.
 pub(super) fn is_known(store: &Store, call: &Call) -> bool {
     if call.segment(1) == "guids" {
-        return holders_of_guid(store, call).next().is_some();
+        return versions_with_guid(store, call).next().is_some();
     }
     !call.flag("fetchMaxId") && call.id(store).is_ok_and(|(id, scope)| lookup::by_id_in(store, id, &scope).is_some())
 }
@@ -147,7 +147,7 @@ pub(super) fn is_known(store: &Store, call: &Call) -> bool {
 fn requested_id(store: &Store, call: &Call) -> Result<Arc<Version>> {
     let (id, scope) = call.id(store)?;
     let version = lookup::by_id(store, id, &scope).ok_or_else(|| ApiError::new(40403, format!("Schema {id} not found")))?;
-    rights::visible_holder(store, call, version).cloned()
+    authorization::visible_holder(store, call, version).cloned()
 }
 
 pub(super) fn schema(schemas: Schemas<'_>, call: &Call) -> Result<String> {
@@ -165,29 +165,29 @@ pub(super) fn schema_text(schemas: Schemas<'_>, call: &Call) -> Result<String> {
 }
 
 /// Returns one version of each subject that has the requested id.
-fn holders_of_id<'a>(store: &'a Store, call: &Call) -> Result<Vec<&'a Arc<Version>>> {
+fn versions_with_id<'a>(store: &'a Store, call: &Call) -> Result<Vec<&'a Arc<Version>>> {
     let (id, scope) = call.id(store)?;
     let context = lookup::by_id(store, id, &scope).and_then(|version| store.context_of(&version.subject));
     let context = context.ok_or_else(ApiError::schema_not_found)?;
     let mut subjects: Vec<_> = context.holders(id).map(|version| &version.subject).collect();
     subjects.dedup();
     let (holders, with_deleted) = (subjects.into_iter().filter_map(|subject| context.holder_in(id, subject)), call.flag("deleted"));
-    Ok(holders.filter(|version| (with_deleted || !version.deleted) && rights::sees_version(store, call, version)).collect())
+    Ok(holders.filter(|version| (with_deleted || !version.deleted) && authorization::sees_version(store, call, version)).collect())
 }
 
 pub(super) fn subjects_of_id(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     let store = schemas.read();
-    list(call.page(holders_of_id(&store, call)?, store.settings().subject_search)?.map(|version| &*version.subject))
+    list(call.page(versions_with_id(&store, call)?, store.settings().subject_search)?.map(|version| &*version.subject))
 }
 
 pub(super) fn versions_of_id(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     let store = schemas.read();
-    let versions = call.page(holders_of_id(&store, call)?, store.settings().subject_version_search)?;
+    let versions = call.page(versions_with_id(&store, call)?, store.settings().subject_version_search)?;
     list(versions.map(|version| json!({"subject": *version.subject, "version": version.number})))
 }
 
 /// Returns one version of each context that has the requested GUID.
-fn holders_of_guid<'a>(store: &'a Store, call: &Call) -> impl Iterator<Item = &'a Arc<Version>> + use<'a> {
+fn versions_with_guid<'a>(store: &'a Store, call: &Call) -> impl Iterator<Item = &'a Arc<Version>> + use<'a> {
     let guid = Guid::parse(call.segment(2));
     store
         .contexts()
@@ -196,15 +196,15 @@ fn holders_of_guid<'a>(store: &'a Store, call: &Call) -> impl Iterator<Item = &'
 
 pub(super) fn schema_by_guid(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     let store = schemas.read();
-    let version = holders_of_guid(&store, call).next();
+    let version = versions_with_guid(&store, call).next();
     let version = version.ok_or_else(|| ApiError::new(40403, format!("Schema {} not found", call.segment(2))))?;
-    let version = Arc::clone(rights::visible_holder(&store, call, version)?);
+    let version = Arc::clone(authorization::visible_holder(&store, call, version)?);
     drop(store);
     Ok(bodies::text(&bodies::schema(&version, &bodies::shown(schemas, call, &version)?, false, None)))
 }
 
 pub(super) fn ids_of_guid(schemas: Schemas<'_>, call: &Call) -> Result<String> {
-    list(holders_of_guid(&schemas.read(), call).map(|version| json!({"context": names::context_of(&version.subject), "id": version.id})))
+    list(versions_with_guid(&schemas.read(), call).map(|version| json!({"context": names::context_of(&version.subject), "id": version.id})))
 }
 
 pub(super) fn all_schemas(schemas: Schemas<'_>, call: &Call) -> Result<String> {
@@ -222,7 +222,7 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &Call) -> Result<String> {
             subjects.entry(subject).or_default().push(alias.to_owned());
         }
     }
-    subjects.retain(|subject, _| rights::sees(&store, call, subject));
+    subjects.retain(|subject, _| authorization::sees(&store, call, subject));
     let (with_deleted, latest_only) = (call.flag("deleted"), call.flag("latestOnly"));
     let rule_type = call.text("ruleType").filter(|rule_type| !rule_type.is_empty());
     let versions = subjects.keys().flat_map(|subject| {
@@ -234,7 +234,7 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &Call) -> Result<String> {
         rule_type.is_none_or(|rule_type| version.content.rule_set.as_ref().is_some_and(|rules| rules.has_rule_of_type(rule_type)))
     };
     let page: Vec<_> = call
-        .page(versions.filter(has_rule).filter(|version| rights::sees_version(&store, call, version)), store.settings().schema_search)?
+        .page(versions.filter(has_rule).filter(|version| authorization::sees_version(&store, call, version)), store.settings().schema_search)?
         .cloned()
         .collect();
     drop(store);

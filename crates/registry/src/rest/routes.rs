@@ -2,11 +2,11 @@
 
 use hyper::Method;
 use ottla_service::caller::AclOperation::{AlterConfigs, Delete, Describe, Write};
-use ottla_service::routes::{self, CHANGES, MAY_CHANGE, Miss, READS, Route, Rules, route, segments};
+use ottla_service::routes::{self, CHANGES, MAY_CHANGE, NoRoute, READS, Route, Rules, route, segments};
 
 use self::Handler::{ById, ClusterId, Constant, LookUp, Register, SlowRead};
 use super::call::Call;
-use super::rights::Need::{self, Nothing, Scope, Subject};
+use super::authorization::Permission::{self, Nothing, Scope, Subject};
 use super::{changes, reads};
 use crate::rules::error::{ApiError, Result};
 use crate::rules::parser::Schemas;
@@ -33,7 +33,7 @@ pub(super) enum Handler {
 const VERSION: &str = concat!(r#"{"version":""#, env!("CARGO_PKG_VERSION"), r#"","commitId":"unknown"}"#);
 
 /// Handlers that list subjects or find them by id omit those that the caller may not see.
-const ROUTES: &[Route<(Handler, Need)>] = &[
+const ROUTES: &[Route<(Handler, Permission)>] = &[
     route("GET", "schemas/ids/*", READS, (ById(reads::schema), Nothing)),
     route("GET", "schemas/ids/*/schema", READS, (ById(reads::schema_text), Nothing)),
     route("GET", "schemas/ids/*/subjects", READS, (Handler::Read(reads::subjects_of_id), Nothing)),
@@ -54,8 +54,8 @@ const ROUTES: &[Route<(Handler, Need)>] = &[
     route("GET", "subjects/*/versions/*/schema", READS, (Handler::Read(reads::version_text), Subject(Describe))),
     route("GET", "subjects/*/versions/*/referencedby", READS, (Handler::Read(reads::referenced_by), Subject(Describe))),
     route("POST", "subjects/*/versions/*/tags", CHANGES, (Handler::Change(changes::edit_tags), Subject(Write))),
-    route("POST", "compatibility/subjects/*/versions", READS, (SlowRead(reads::compatibility), Need::AllVersions)),
-    route("POST", "compatibility/subjects/*/versions/*", READS, (SlowRead(reads::compatibility), Need::AllVersions)),
+    route("POST", "compatibility/subjects/*/versions", READS, (SlowRead(reads::compatibility), Permission::AllVersions)),
+    route("POST", "compatibility/subjects/*/versions/*", READS, (SlowRead(reads::compatibility), Permission::AllVersions)),
     route("GET", "config", READS, (Handler::Read(reads::config), Scope(Describe))),
     route("PUT", "config", CHANGES, (Handler::Change(changes::update_config), Scope(AlterConfigs))),
     route("DELETE", "config", CHANGES, (Handler::Change(changes::delete_config), Scope(AlterConfigs))),
@@ -69,7 +69,7 @@ const ROUTES: &[Route<(Handler, Need)>] = &[
     route("PUT", "mode/*", CHANGES, (Handler::Change(changes::set_mode), Scope(AlterConfigs))),
     route("DELETE", "mode/*", CHANGES, (Handler::Change(changes::delete_mode), Scope(AlterConfigs))),
     route("GET", "contexts", READS, (Handler::Read(reads::contexts), Nothing)),
-    route("DELETE", "contexts/*", CHANGES, (Handler::Change(changes::delete_context), Need::Cluster(AlterConfigs))),
+    route("DELETE", "contexts/*", CHANGES, (Handler::Change(changes::delete_context), Permission::Cluster(AlterConfigs))),
     route("GET", "", READS, (Constant("{}"), Nothing)),
     route("POST", "", READS, (Constant("{}"), Nothing)),
     route("GET", "v1/metadata/id", READS, (ClusterId, Nothing)),
@@ -79,8 +79,8 @@ const ROUTES: &[Route<(Handler, Need)>] = &[
     route("GET", "associations/subjects/*/**", READS, (Handler::Read(reads::associations), Nothing)),
 ];
 
-pub(super) enum Found {
-    Route((Handler, Need)),
+pub(super) enum RouteMatch {
+    Route((Handler, Permission)),
     /// The path has only these methods.
     Methods(Vec<&'static str>),
 }
@@ -93,14 +93,14 @@ pub(crate) fn rules(method: &Method, path: &str) -> Option<Rules> {
     routes::find(ROUTES, method, below).ok().map(|route| route.rules)
 }
 
-pub(super) fn find(method: &Method, call: &Call) -> Result<Found> {
+pub(super) fn find(method: &Method, call: &Call) -> Result<RouteMatch> {
     if call.format().is_some_and(|format| format.eq_ignore_ascii_case("logical")) {
         return Err(ApiError::unsupported("the format 'logical'"));
     }
     match routes::find(ROUTES, method, &call.path) {
-        Ok(route) => Ok(Found::Route(route.handler)),
-        Err(Miss::Method(methods)) => Ok(Found::Methods(methods)),
-        Err(Miss::Path) => Err(match call.path.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        Ok(route) => Ok(RouteMatch::Route(route.handler)),
+        Err(NoRoute::Method(methods)) => Ok(RouteMatch::Methods(methods)),
+        Err(NoRoute::Path) => Err(match call.path.iter().map(String::as_str).collect::<Vec<_>>()[..] {
             [first, ..] if first.starts_with("associations") => ApiError::unsupported("associations"),
             ["dek-registry", ..] => ApiError::unsupported("keys for the encryption of fields"),
             ["exporters", ..] => ApiError::unsupported("exporters"),

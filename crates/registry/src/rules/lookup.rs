@@ -112,9 +112,9 @@ pub(crate) fn in_subject(schemas: Schemas<'_>, subject: &str, parsed: &Parsed, w
 pub(crate) fn equivalent(schemas: Schemas<'_>, new: &Parsed, versions: &[Arc<Version>]) -> Option<Version> {
     let mut comparable = versions.iter().rev().filter(|old| is_comparable(&new.content, old)).peekable();
     comparable.peek()?;
-    let wanted = shape(&*new.schema, &new.content)?;
+    let wanted = equivalence_key(&*new.schema, &new.content)?;
     let wanted_hash = hash(Some(&wanted));
-    let shape_of = |old: &Version| shape(&*schemas.parse_stored(old).ok()?, &old.content);
+    let shape_of = |old: &Version| equivalence_key(&*schemas.parse_stored(old).ok()?, &old.content);
     let found = comparable
         .find(|old| *old.shape.get_or_init(|| hash(shape_of(old).as_deref())) == wanted_hash && shape_of(old).as_ref() == Some(&wanted));
     found.map(|version| Version::clone(version))
@@ -139,7 +139,7 @@ fn is_comparable(new: &Content, old: &Version) -> bool {
 }
 
 /// Returns a key shared by equivalent schemas. For Avro it ignores property order and inlining.
-fn shape(schema: &dyn Schema, content: &Content) -> Option<String> {
+fn equivalence_key(schema: &dyn Schema, content: &Content) -> Option<String> {
     match schema.schema_type() {
         SchemaType::Avro if content.references.is_empty() => schema.normalized().ok(),
         SchemaType::Avro => {

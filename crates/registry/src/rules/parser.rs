@@ -63,7 +63,7 @@ impl<'a> Schemas<'a> {
         let validates = is_new && config.validate_new_schemas.unwrap_or(store.settings().validate_new_schemas);
         let validates_fields = is_new && config.validate_fields.unwrap_or(store.settings().validate_fields);
         for reference in content.references.iter_mut().filter(|reference| reference.version == -1) {
-            reference.version = store.version(&names::beside(subject, &reference.subject), -1, false).map_or(-1, |latest| latest.number);
+            reference.version = store.version(&names::resolve_relative(subject, &reference.subject), -1, false).map_or(-1, |latest| latest.number);
         }
         drop(store);
 
@@ -122,7 +122,7 @@ fn resolve(store: &Store, subject: &str, references: &[Reference], with_deleted:
         if name.is_empty() || subject.is_empty() || *version == 0 {
             return Err(format!("Invalid reference: {{name='{name}', subject='{subject}', version={version}}}"));
         }
-        let subject = names::beside(parent, subject);
+        let subject = names::resolve_relative(parent, subject);
         let target = store.version(&subject, *version, with_deleted);
         let target = target.ok_or_else(|| format!("No schema reference found for subject \"{subject}\" and version {version}"))?;
         if let Some(&first) = seen.get(name) {

@@ -11,14 +11,14 @@ use super::parser::{self, Schemas};
 use crate::store::Store;
 use crate::store::version::{Content, Version};
 
-pub(crate) struct Tagging {
+pub(crate) struct TagEdits {
     pub(crate) added: Vec<Tagged>,
     pub(crate) removed: Vec<Tagged>,
     /// Whether the schema also gets the tags of the subject's latest version.
     pub(crate) propagates: bool,
 }
 
-impl Tagging {
+impl TagEdits {
     /// Returns whether the request adds or removes tags.
     pub(crate) fn edits(&self) -> bool {
         !self.added.is_empty() || !self.removed.is_empty()

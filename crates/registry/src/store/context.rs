@@ -14,9 +14,9 @@ pub(crate) type Versions = BTreeMap<i32, Arc<Version>>;
 
 /// Orders the versions of one id like Confluent: by the subject's Java hash bucket, then by subject
 /// and number. A lookup by id returns the first.
-type Rank = (usize, Arc<str>, i32);
+type SortKey = (usize, Arc<str>, i32);
 
-fn rank(subject: &Arc<str>, number: i32) -> Rank {
+fn rank(subject: &Arc<str>, number: i32) -> SortKey {
     (hash::bucket::<str>(subject, hash::DEFAULT_CAPACITY), subject.clone(), number)
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct Context {
     /// The versions by qualified subject name. No entry is empty.
     pub(super) subjects: BTreeMap<Arc<str>, Versions>,
     /// The versions that hold each id. No entry is empty.
-    ids: HashMap<i32, BTreeMap<Rank, Arc<Version>>>,
+    ids: HashMap<i32, BTreeMap<SortKey, Arc<Version>>>,
     /// The shared content for each GUID and id, with its reference count.
     guids: BTreeMap<(Guid, i32), (Arc<Content>, usize)>,
 }

@@ -19,7 +19,7 @@ use self::records::Key;
 pub(crate) use self::settings::{SearchLimits, Settings};
 use self::version::Version;
 
-type Place = (String, i32);
+type SubjectVersion = (String, i32);
 
 #[derive(Debug)]
 pub(crate) struct Store {
@@ -29,7 +29,7 @@ pub(crate) struct Store {
     configs: BTreeMap<String, Config>,
     modes: BTreeMap<String, Mode>,
     /// The versions that refer to each version.
-    referrers: HashMap<Place, BTreeSet<Place>>,
+    referrers: HashMap<SubjectVersion, BTreeSet<SubjectVersion>>,
     /// The contexts for which [`Context::needs_mark`] holds.
     unmarked: BTreeSet<String>,
     /// The highest version of each subject whose record was skipped. A new version with its number
@@ -310,13 +310,13 @@ impl Store {
     pub(crate) fn resolve_alias(&self, subject: &str) -> String {
         let subject = names::normalize(subject);
         let alias = self.configs.get(&subject).and_then(|config| config.alias.as_deref()).filter(|_| !subject.is_empty());
-        alias.map(|alias| names::beside(&subject, alias)).unwrap_or(subject)
+        alias.map(|alias| names::resolve_relative(&subject, alias)).unwrap_or(subject)
     }
 
     /// Returns each subject that is an alias, with the subject that it stands for.
     pub(crate) fn aliases(&self) -> impl Iterator<Item = (&str, String)> {
         let named = self.configs.iter().filter(|(scope, _)| !scope.is_empty());
-        named.filter_map(|(scope, config)| Some((scope.as_str(), names::beside(scope, config.alias.as_ref()?))))
+        named.filter_map(|(scope, config)| Some((scope.as_str(), names::resolve_relative(scope, config.alias.as_ref()?))))
     }
 
     /// Returns a scope's own mode. The top level and the global context always have one.
@@ -335,8 +335,8 @@ impl Store {
 }
 
 /// Returns the versions to which a version refers.
-fn targets(version: &Version) -> impl Iterator<Item = Place> {
-    version.content.references.iter().map(|reference| (names::beside(&version.subject, &reference.subject), reference.version))
+fn targets(version: &Version) -> impl Iterator<Item = SubjectVersion> {
+    version.content.references.iter().map(|reference| (names::resolve_relative(&version.subject, &reference.subject), reference.version))
 }
 
 fn has_defaults(scope: &str) -> bool {

@@ -1,9 +1,9 @@
 //! Helpers shared by the control and data planes: request context, rate limiting, task spawning.
 
-pub mod account;
-pub mod complaints;
+pub mod quota_usage;
+pub mod warning_limiter;
 pub mod rate;
-mod remembered;
+mod permission_cache;
 pub mod request_context;
-pub mod side_by_side;
+pub mod concurrent;
 pub mod tasks;

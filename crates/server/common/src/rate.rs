@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_back_was_never_used() {
+    fn a_negative_amount_cancels_recorded_usage() {
         let mut rate = Rate::default();
         rate.record(WINDOWS, 10_000.0, 5);
         assert!(rate.throttle_ms(WINDOWS, 1.0, 5) > 0);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn one_window_is_enough() {
+    fn a_rate_works_with_a_single_window() {
         let windows = Windows { count: 1, size_ms: 1000 };
         let mut rate = Rate::default();
         rate.record(windows, 5.0, 0);

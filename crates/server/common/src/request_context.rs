@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use ottla_replication::partition::succession::LeaderPatience;
+use ottla_replication::partition::leader_wait::LeaderWaitBudget;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::{Api, ApiKey};
 use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
 use tokio::task::AbortHandle;
 
-use crate::account::Account;
-use crate::remembered::RememberedRights;
+use crate::quota_usage::QuotaUsage;
+use crate::permission_cache::PermissionCache;
 pub use ottla_security::principal::Principal;
 use ottla_security::security_protocol::SecurityProtocol;
 
@@ -48,7 +48,7 @@ pub struct RequestContext {
     pub request_bytes: usize,
     /// Counts what the request uses. `None` if nobody has a quota.
     #[doc(hidden)]
-    pub account: Option<Arc<Account>>,
+    pub account: Option<Arc<QuotaUsage>>,
     /// How long the request has waited for other replicas or for data so far.
     pub waited: Waited,
     /// Set for a request forwarded to this controller. The flag becomes true if this node is not
@@ -127,9 +127,9 @@ pub struct ConnectionFacts {
     /// The identifier under which the client sends its metrics.
     telemetry_instance: Mutex<Option<Uuid>>,
     #[doc(hidden)]
-    pub rights: RememberedRights,
+    pub rights: PermissionCache,
     #[doc(hidden)]
-    pub leader_patience: LeaderPatience,
+    pub leader_wait_budget: LeaderWaitBudget,
     /// Whether the latest request is an appended Produce that awaits fsync or replication.
     produce_waits: AtomicBool,
     /// Whether the newest Fetch came from a follower.

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use crate::config::{BackupConfig, BrokerConfig};
 
 /// The longest that DeleteRecords waits for the bucket.
-const POSITIONS_PATIENCE: Duration = Duration::from_secs(5);
+const POSITIONS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A unit of backup.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,14 +29,14 @@ pub enum Part {
 }
 
 /// A part with changes that are not backed up yet.
-pub struct Due {
+pub struct PendingBackup {
     since: Instant,
     problem: Option<String>,
 }
 
 pub struct Backups {
     pub config: BackupConfig,
-    due: Mutex<BTreeMap<Part, Due>>,
+    due: Mutex<BTreeMap<Part, PendingBackup>>,
     /// Counts the requests for an immediate backup of the log start and end offsets.
     pub positions_requested: watch::Sender<u64>,
     /// The request count that the last attempt covered, and whether it succeeded.
@@ -60,7 +60,7 @@ impl Backups {
         })
     }
 
-    pub fn due(&self) -> MutexGuard<'_, BTreeMap<Part, Due>> {
+    pub fn due(&self) -> MutexGuard<'_, BTreeMap<Part, PendingBackup>> {
         self.due.lock()
     }
 
@@ -76,9 +76,9 @@ impl Backups {
     /// and stop, so only the second is a problem, and only the first of many problems is logged.
     pub async fn attempt<T>(&self, part: Part, work: impl Future<Output = Result<T, String>>) -> Option<T> {
         let has_failed = self.due().contains_key(&part);
-        let since = self.due().entry(part.clone()).or_insert(Due { since: Instant::now(), problem: None }).since;
+        let since = self.due().entry(part.clone()).or_insert(PendingBackup { since: Instant::now(), problem: None }).since;
         let result = work.await;
-        let has_problem = |due: &BTreeMap<Part, Due>| due.values().any(|due| due.problem.is_some());
+        let has_problem = |due: &BTreeMap<Part, PendingBackup>| due.values().any(|due| due.problem.is_some());
         let mut due = self.due();
         let Err(reason) = &result else {
             if due.remove(&part).is_some_and(|old| old.problem.is_some()) && !has_problem(&due) {
@@ -95,7 +95,7 @@ impl Backups {
         if !has_problem(&due) {
             warn!("{problem}");
         }
-        due.insert(part, Due { since, problem: Some(problem) });
+        due.insert(part, PendingBackup { since, problem: Some(problem) });
         None
     }
 
@@ -104,7 +104,7 @@ impl Backups {
         let mut due = self.due();
         due.retain(|part, _| !matches!(part, Part::Unstable(..)) || parts.contains(part));
         for part in parts {
-            due.entry(part).or_insert(Due { since: Instant::now(), problem: None });
+            due.entry(part).or_insert(PendingBackup { since: Instant::now(), problem: None });
         }
     }
 
@@ -123,7 +123,7 @@ impl Backups {
         self.positions_requested.send_modify(|requests| *requests += 1);
         let own = *self.positions_requested.borrow();
         let mut answers = self.positions_answered.subscribe();
-        let answer = tokio::time::timeout(timeout.min(POSITIONS_PATIENCE), answers.wait_for(|(answered, _)| *answered >= own)).await;
+        let answer = tokio::time::timeout(timeout.min(POSITIONS_TIMEOUT), answers.wait_for(|(answered, _)| *answered >= own)).await;
         if !matches!(answer, Ok(Ok(answer)) if answer.1) {
             warn!("the new log start offsets are not backed up yet; until they are, a restore would bring deleted records back");
         }

@@ -34,7 +34,7 @@ impl Controller {
             alter_partition_response::TopicData { topic_id: wanted.topic_id, partitions: partitions.collect(), ..Default::default() }
         });
         let response = AlterPartitionResponse { topics: topics.collect(), ..Default::default() };
-        log_refusals(broker_id, &response);
+        log_rejections(broker_id, &response);
         ControllerResult { records, response }
     }
 
@@ -119,7 +119,7 @@ impl Controller {
 }
 
 /// Logs one line for all rejected ISR changes.
-fn log_refusals(broker_id: i32, response: &AlterPartitionResponse) {
+fn log_rejections(broker_id: i32, response: &AlterPartitionResponse) {
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let codes = partitions.map(|partition| ErrorCode::from_code(partition.error_code));
     let mut refusals = codes.filter(|code| !matches!(code, ErrorCode::None | ErrorCode::NewLeaderElected));

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_balance::Name;
-use ottla_balance::marks::{self, OF_CONTROLLER};
+use ottla_balance::marks::{self, CONTROLLER_MARK};
 use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::internal::SharedSort;
@@ -136,7 +136,7 @@ impl Controller {
         for ((name, list), own) in throttles.lists.iter().filter(|((name, _), _)| self.image.topics.topic(name).is_some()) {
             let topic = ConfigResource::topic(name);
             let present = self.image.configs.value(&topic, list).unwrap_or_default();
-            let foreign = marks::entries(present).filter(|entry| !marks::is_own(OF_CONTROLLER, entry));
+            let foreign = marks::entries(present).filter(|entry| !marks::is_own(CONTROLLER_MARK, entry));
             let value = foreign.chain(own.iter().map(String::as_str)).collect::<Vec<_>>().join(",");
             if marks::is_all(present) || value.len() > MAX_VALUE_LENGTH {
                 outcome
@@ -148,7 +148,7 @@ impl Controller {
         }
         for ((id, name), rate) in &throttles.rates {
             let broker = ConfigResource::broker(*id);
-            if self.image.configs.value(&broker, name).is_none_or(|present| marks::mark(present) == OF_CONTROLLER) {
+            if self.image.configs.value(&broker, name).is_none_or(|present| marks::mark(present) == CONTROLLER_MARK) {
                 records.push(config_record(&broker, name, rate.clone()));
             }
         }

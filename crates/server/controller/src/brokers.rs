@@ -24,7 +24,7 @@ use super::api_error::ApiError;
 use super::config_names::{MIN_ISR, UNCLEAN_ELECTION};
 use super::operation::EndedBroker;
 use super::partition_change::{Election, PartitionChange};
-use super::sessions::{BrokerState, Pace};
+use super::sessions::{BrokerState, HandoverPace};
 use super::{Controller, ControllerResult};
 
 /// The number of partitions that a stopping broker hands over in one step.
@@ -32,7 +32,7 @@ const HANDOVER_STEP: usize = 250;
 
 /// The broker whose start or stop triggers leader and ISR changes.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Movement {
+pub(super) struct BrokerTransition {
     /// This broker leaves the ISR and must not lead.
     pub(super) removed: Option<i32>,
     /// This broker may lead, although the image still shows it as fenced.
@@ -196,7 +196,7 @@ impl Controller {
             });
         };
         let mut records = Vec::new();
-        let removed = Movement { removed: Some(id), ..Movement::default() };
+        let removed = BrokerTransition { removed: Some(id), ..BrokerTransition::default() };
         self.move_leaders(removed, &mut records, |partition| partition.isr.contains(&id));
         self.move_leaders(removed, &mut records, |partition| partition.elr.contains(&id));
         let record = UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch, ..Default::default() };
@@ -322,7 +322,7 @@ impl Controller {
             BrokerState::Unfenced if request.want_fence && request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::Unfenced if request.want_fence => BrokerState::Fenced,
             BrokerState::Unfenced if request.want_shut_down && self.leads_anything(request.broker_id) => BrokerState::ControlledShutdown,
-            BrokerState::Unfenced if request.want_shut_down && self.is_worth_steps(request.broker_id) => BrokerState::ControlledShutdown,
+            BrokerState::Unfenced if request.want_shut_down && self.can_hand_over_gradually(request.broker_id) => BrokerState::ControlledShutdown,
             BrokerState::Unfenced if request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::Unfenced => BrokerState::Unfenced,
             BrokerState::ControlledShutdown
@@ -344,7 +344,7 @@ impl Controller {
     }
 
     /// A gradual handover helps only if other brokers are active and none is stopping.
-    fn is_worth_steps(&self, id: i32) -> bool {
+    fn can_hand_over_gradually(&self, id: i32) -> bool {
         let others = || self.image.cluster.brokers.values().filter(|broker| broker.id != id && !broker.fenced);
         others().next().is_some() && others().all(|broker| broker.is_active()) && self.serves_more_than(id, HANDOVER_STEP)
     }
@@ -378,7 +378,7 @@ impl Controller {
     }
 
     fn handle_broker_fenced(&self, id: i32, epoch: i64, records: &mut Vec<VersionedRecord>) {
-        let removed = Movement { removed: Some(id), ..Movement::default() };
+        let removed = BrokerTransition { removed: Some(id), ..BrokerTransition::default() };
         self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
         let record = BrokerRegistrationChangeRecord { broker_id: id, broker_epoch: epoch, fenced: 1, ..Default::default() };
         records.push(VersionedRecord::new(record, 0));
@@ -387,7 +387,7 @@ impl Controller {
     fn handle_broker_unfenced(&self, id: i32, epoch: i64, records: &mut Vec<VersionedRecord>) {
         let record = BrokerRegistrationChangeRecord { broker_id: id, broker_epoch: epoch, fenced: -1, ..Default::default() };
         records.push(VersionedRecord::new(record, 0));
-        let added = Movement { added: Some(id), ..Movement::default() };
+        let added = BrokerTransition { added: Some(id), ..BrokerTransition::default() };
         self.move_leaders(added, records, |partition| !partition.has_leader());
     }
 
@@ -397,20 +397,20 @@ impl Controller {
     #[doc(hidden)]
     pub fn missed_elections(&self) -> Vec<VersionedRecord> {
         let mut records = Vec::new();
-        self.move_leaders(Movement::default(), &mut records, |partition| !partition.has_leader());
+        self.move_leaders(BrokerTransition::default(), &mut records, |partition| !partition.has_leader());
         records
     }
 
-    fn handle_controlled_shutdown(&self, id: i32, epoch: i64, pace: Pace, records: &mut Vec<VersionedRecord>) {
+    fn handle_controlled_shutdown(&self, id: i32, epoch: i64, pace: HandoverPace, records: &mut Vec<VersionedRecord>) {
         if !self.image.cluster.broker(id).is_some_and(|broker| broker.in_controlled_shutdown) {
             let record =
                 BrokerRegistrationChangeRecord { broker_id: id, broker_epoch: epoch, in_controlled_shutdown: 1, ..Default::default() };
             records.push(VersionedRecord::new(record, 1));
         }
-        let removed = Movement { removed: Some(id), ..Movement::default() };
-        if pace == Pace::All || !self.is_worth_steps(id) {
+        let removed = BrokerTransition { removed: Some(id), ..BrokerTransition::default() };
+        if pace == HandoverPace::All || !self.can_hand_over_gradually(id) {
             self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
-        } else if pace == Pace::Step {
+        } else if pace == HandoverPace::Step {
             // Leaders go first, because they cost the most if the broker is killed meanwhile.
             let (leads, taken) = (self.leads_anything(id), Cell::new(0));
             self.move_leaders(removed, records, |partition| {
@@ -425,11 +425,11 @@ impl Controller {
     /// stop its replicas are not even eligible, because records that were not on disk yet are lost.
     fn handle_broker_shutdown(&self, id: i32, clean: bool, records: &mut Vec<VersionedRecord>) {
         if self.elr_enabled() && !clean {
-            let unclean = Movement { unclean: Some(id), ..Movement::default() };
+            let unclean = BrokerTransition { unclean: Some(id), ..BrokerTransition::default() };
             self.move_leaders(unclean, records, |partition| partition.isr.contains(&id));
             self.move_leaders(unclean, records, |partition| partition.elr.contains(&id));
         } else {
-            let removed = Movement { removed: Some(id), ..Movement::default() };
+            let removed = BrokerTransition { removed: Some(id), ..BrokerTransition::default() };
             self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
         }
     }
@@ -445,7 +445,7 @@ impl Controller {
             return;
         }
         let id = broker.id;
-        let removed = Movement { removed: Some(id), ..Movement::default() };
+        let removed = BrokerTransition { removed: Some(id), ..BrokerTransition::default() };
         self.move_leaders(removed, records, |partition| partition.directory(id).is_some_and(|dir| newly.contains(&dir)));
         let record = BrokerRegistrationChangeRecord {
             broker_id: id,
@@ -459,7 +459,7 @@ impl Controller {
     /// Adds the leader and ISR changes that `movement` causes in the `affected` partitions.
     pub(super) fn move_leaders(
         &self,
-        movement: Movement,
+        movement: BrokerTransition,
         records: &mut Vec<VersionedRecord>,
         affected: impl Fn(&PartitionRegistration) -> bool,
     ) {

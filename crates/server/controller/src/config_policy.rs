@@ -20,7 +20,7 @@ type Configs = BTreeMap<String, String>;
 
 /// The config changes accepted so far in one request.
 #[derive(Default)]
-pub(super) struct Accepted {
+pub(super) struct PendingConfigs {
     /// The new configs of the earlier resources, which the image does not have yet.
     configs: BTreeMap<ConfigResource, Configs>,
     /// The brokers with relevant configs, cached because finding them scans all configs.
@@ -31,7 +31,7 @@ static NONE: Configs = Configs::new();
 
 const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-const JUDGED: [&str; 7] = [MIN_ISR, TIMESTAMP_TYPE, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG, TIERED];
+const CHECKED_CONFIGS: [&str; 7] = [MIN_ISR, TIMESTAMP_TYPE, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG, TIERED];
 
 /// A change of a config that a rule may forbid.
 enum Risk {
@@ -41,7 +41,7 @@ enum Risk {
 }
 
 impl Controller {
-    pub(super) fn check_policy_of_new_configs(&self, topic: &str, configs: &Configs, accepted: &Accepted) -> Result<(), ApiError> {
+    pub(super) fn check_policy_of_new_configs(&self, topic: &str, configs: &Configs, accepted: &PendingConfigs) -> Result<(), ApiError> {
         if !self.topic_policy.has_min_isr() {
             return Ok(());
         }
@@ -58,7 +58,7 @@ impl Controller {
         &self,
         resource: &ConfigResource,
         records: &[VersionedRecord],
-        accepted: &mut Accepted,
+        accepted: &mut PendingConfigs,
     ) -> Result<(), ApiError> {
         if !self.topic_policy.has_rules_for_configs() {
             return Ok(());
@@ -76,11 +76,11 @@ impl Controller {
         Ok(())
     }
 
-    fn accepted_configs<'a>(&'a self, accepted: &'a Accepted, resource: &ConfigResource) -> &'a Configs {
+    fn accepted_configs<'a>(&'a self, accepted: &'a PendingConfigs, resource: &ConfigResource) -> &'a Configs {
         accepted.configs.get(resource).unwrap_or_else(|| self.configs_of(resource))
     }
 
-    fn check_policy_of_change(&self, resource: &ConfigResource, after: &Configs, accepted: &Accepted) -> Result<(), ApiError> {
+    fn check_policy_of_change(&self, resource: &ConfigResource, after: &Configs, accepted: &PendingConfigs) -> Result<(), ApiError> {
         let none = &NONE;
         let before = self.configs_of(resource);
         let cluster = self.accepted_configs(accepted, &ConfigResource::broker_default());
@@ -118,7 +118,7 @@ impl Controller {
 
     /// Returns the own dynamic configs of each broker that has or may get replicas. A new broker has
     /// none, and those of an unregistered one apply again when it comes back to its replicas.
-    fn distinct_broker_configs<'a>(&'a self, accepted: &'a Accepted) -> BTreeSet<&'a Configs> {
+    fn distinct_broker_configs<'a>(&'a self, accepted: &'a PendingConfigs) -> BTreeSet<&'a Configs> {
         let has_replicas = |id: i32| self.image.topics.iter().any(|topic| topic.partitions.values().any(|it| it.replicas.contains(&id)));
         let counts = |it: &&ConfigResource| broker_id(it).is_some_and(|id| self.image.cluster.broker(id).is_some() || has_replicas(id));
         let stored = accepted.brokers.get_or_init(|| self.image.configs.iter().map(|it| it.0).filter(counts).cloned().collect());
@@ -129,7 +129,7 @@ impl Controller {
     }
 
     /// Checks new defaults for each topic that has no value of its own.
-    fn check_defaults(&self, accepted: &Accepted, risks: Vec<(String, Risk)>) -> Result<(), ApiError> {
+    fn check_defaults(&self, accepted: &PendingConfigs, risks: Vec<(String, Risk)>) -> Result<(), ApiError> {
         for (config, risk) in risks {
             for topic in self.image.topics.iter() {
                 if !self.accepted_configs(accepted, &ConfigResource::topic(&topic.name)).contains_key(&config) {
@@ -152,7 +152,7 @@ impl Controller {
     /// Compares the configs of a topic, a broker and the cluster before and after a change.
     fn risks(&self, before: [&Configs; 3], after: [&Configs; 3]) -> Vec<(String, Risk)> {
         let judged = |[topic, broker, cluster]: [&Configs; 3]| {
-            self.schema.effective_topic_configs(topic, broker, cluster).into_iter().filter(|config| JUDGED.contains(&config.name.as_str()))
+            self.schema.effective_topic_configs(topic, broker, cluster).into_iter().filter(|config| CHECKED_CONFIGS.contains(&config.name.as_str()))
         };
         judged(before).zip(judged(after)).filter_map(|(before, after)| self.risk(&before, &after).map(|risk| (after.name, risk))).collect()
     }

@@ -15,7 +15,7 @@ use ottla_wire::protocol::messages::*;
 
 use super::api_error::{ApiError, error_of};
 use super::config_names::{MIN_ISR, TIERS_NEW_TOPICS};
-use super::config_policy::Accepted;
+use super::config_policy::PendingConfigs;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 
 const DEAD_LETTER_QUEUE: &str = "errors.deadletterqueue.topic.name";
@@ -137,7 +137,7 @@ impl Controller {
                 wanted.push((key, resource));
             }
         }
-        let (mut records, mut accepted) = (Vec::new(), Accepted::default());
+        let (mut records, mut accepted) = (Vec::new(), PendingConfigs::default());
         for (resource, wanted) in wanted {
             let changed = change(self, &resource, wanted).and_then(|changed| {
                 if records.len() + changed.len() > MAX_RECORDS_PER_OPERATION {

@@ -5,14 +5,14 @@
 //!
 //! Invariant: a decision is one line of bounded length, however many partitions it changes.
 
-mod deeds;
+mod change_summary;
 
 #[cfg(test)]
-pub(super) use self::deeds::WORDS;
+pub(super) use self::change_summary::WORDS;
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
 
-use self::deeds::{Deed, Deeds};
+use self::change_summary::{ChangeKind, ChangeSummary};
 use super::Controller;
 use super::operation::{Operation, PeriodicTask};
 
@@ -30,21 +30,21 @@ impl Decision {
     /// Describes the records of an operation, which `controller` has not replayed yet. Returns
     /// `None` for bookkeeping, such as a block of producer ids.
     pub fn of(controller: &Controller, operation: &Operation, records: &[VersionedRecord]) -> Option<Decision> {
-        let deeds = Deeds::of(&controller.image, records, matches!(operation, Operation::AlterPartition(_)))?;
+        let change_kinds = ChangeSummary::of(&controller.image, records, matches!(operation, Operation::AlterPartition(_)))?;
         let is_stopping = matches!(operation, Operation::BrokerHeartbeat(request) if request.want_shut_down);
         // The partitions of the only broker lose their leader whenever it stops.
         let has_others = controller.image.cluster.brokers.len() > 1;
-        let is_warning = deeds.has(Deed::FailedDirectory)
-            || (deeds.has(Deed::Fenced) && !is_stopping)
-            || (has_others && (deeds.has(Deed::Offline) || deeds.has(Deed::ElectedUnclean)));
-        Some(Decision { text: deeds.text(), cause: cause(controller, operation, &deeds), partitions: deeds.partitions, is_warning })
+        let is_warning = change_kinds.has(ChangeKind::FailedDirectory)
+            || (change_kinds.has(ChangeKind::Fenced) && !is_stopping)
+            || (has_others && (change_kinds.has(ChangeKind::Offline) || change_kinds.has(ChangeKind::ElectedUnclean)));
+        Some(Decision { text: change_kinds.text(), cause: cause(controller, operation, &change_kinds), partitions: change_kinds.partitions, is_warning })
     }
 
     /// Describes the [first records](Controller::activation_records) of a controller.
     pub fn of_activation(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
-        let deeds = Deeds::of(&controller.image, records, false)?;
+        let change_kinds = ChangeSummary::of(&controller.image, records, false)?;
         let cause = "the cluster begins as it was formatted".to_owned();
-        Some(Decision { text: deeds.text(), cause, partitions: deeds.partitions, is_warning: false })
+        Some(Decision { text: change_kinds.text(), cause, partitions: change_kinds.partitions, is_warning: false })
     }
 
     /// Describes the [elections](Controller::missed_elections) that a new controller makes up for.
@@ -70,12 +70,12 @@ impl Decision {
     }
 }
 
-fn cause(controller: &Controller, operation: &Operation, deeds: &Deeds) -> String {
+fn cause(controller: &Controller, operation: &Operation, change_kinds: &ChangeSummary) -> String {
     let cause = match operation {
         Operation::AlterPartition(request) => return format!("their leader, broker {}, reported who keeps up", request.broker_id),
         Operation::AssignReplicasToDirs(request) => return format!("broker {} reported where its replicas are", request.broker_id),
         Operation::Balance(_) => "the balancer (balancer.mode)",
-        Operation::BrokerHeartbeat(request) => cause_in_heartbeat(request, deeds),
+        Operation::BrokerHeartbeat(request) => cause_in_heartbeat(request, change_kinds),
         Operation::BrokerRegistration(request) => cause_of_registration(controller, request),
         Operation::ControllerRegistration(_) => "the controller has started or taken over",
         Operation::EndSession(_) => "the broker's process has ended",
@@ -90,14 +90,14 @@ fn cause(controller: &Controller, operation: &Operation, deeds: &Deeds) -> Strin
     cause.to_owned()
 }
 
-fn cause_in_heartbeat(request: &BrokerHeartbeatRequest, deeds: &Deeds) -> &'static str {
+fn cause_in_heartbeat(request: &BrokerHeartbeatRequest, change_kinds: &ChangeSummary) -> &'static str {
     if request.want_shut_down {
         "the broker is stopping"
-    } else if deeds.has(Deed::Fenced) {
+    } else if change_kinds.has(ChangeKind::Fenced) {
         "the broker asked to be fenced"
-    } else if deeds.has(Deed::Unfenced) {
+    } else if change_kinds.has(ChangeKind::Unfenced) {
         "the broker sends heartbeats and has read the metadata"
-    } else if deeds.has(Deed::Cordoned) || deeds.has(Deed::Uncordoned) {
+    } else if change_kinds.has(ChangeKind::Cordoned) || change_kinds.has(ChangeKind::Uncordoned) {
         "the broker reported its cordoned.log.dirs"
     } else {
         "the broker reported a failed log directory"

@@ -18,7 +18,7 @@ use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
 use super::config_names::MIN_ISR;
-use super::config_policy::Accepted;
+use super::config_policy::PendingConfigs;
 use super::{Controller, ControllerResult};
 
 /// The upgrade types of UpdateFeatures.
@@ -88,7 +88,7 @@ impl Controller {
         }
         if updates.get(features::ELIGIBLE_LEADER_REPLICAS_VERSION).is_some_and(|&(level, _)| level > 0) {
             let mut safe = self.elr_safety_records();
-            let mut accepted = Accepted::default();
+            let mut accepted = PendingConfigs::default();
             for record in &safe {
                 let MetadataRecord::Config(config) = &record.record else { continue };
                 let resource = ConfigResource { type_: ConfigResourceType::Broker, name: config.resource_name.clone() };
@@ -117,7 +117,7 @@ impl Controller {
         if let Some(reason) = self.reason_not_supported(name, level) {
             return refuse(&reason);
         }
-        if let Some(id) = self.voter_in_doubt(name, level).filter(|_| level > current) {
+        if let Some(id) = self.unverified_voter(name, level).filter(|_| level > current) {
             return refuse(&format_args!("controller {id} has not registered, and may not support this feature"));
         }
         if level < current && upgrade_type == UPGRADE {
@@ -161,7 +161,7 @@ impl Controller {
 
     /// Returns a voter whose supported levels are unknown. Differs: Kafka always requires them.
     /// Here a new cluster's levels are exempt, because every ottla release supports them.
-    fn voter_in_doubt(&self, name: &str, level: i16) -> Option<i32> {
+    fn unverified_voter(&self, name: &str, level: i16) -> Option<i32> {
         let is_later = features::NEW_CLUSTER.iter().any(|&(known, usual)| known == name && level > usual);
         let cluster = &self.image.cluster;
         let unknown = self.other_voters.iter().copied().find(|id| !cluster.controllers.contains_key(id) && cluster.broker(*id).is_none());

@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_to_do_is_no_record() {
+    fn no_change_produces_no_record() {
         assert_eq!(change(&partition(&[1, 2, 3], &[1, 2, 3], 1), &[1, 2, 3], |_| ()), None);
     }
 
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn unclean_election_takes_who_is_alive() {
+    fn unclean_election_picks_a_live_replica() {
         let lost = partition(&[1, 2, 3], &[1], NO_LEADER);
         assert_eq!(change(&lost, &[3], |_| ()), None);
         let record = change(&lost, &[3], |change| change.election = Election::Unclean);
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_is_taken_away_is_eligible_no_more() {
+    fn a_removed_replica_leaves_the_elr() {
         let mut short = partition(&[1, 2], &[1], 1);
         short.elr = vec![2];
         let record = change(&short, &[1], |change| {

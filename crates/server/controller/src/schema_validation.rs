@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::validation_configs::{OF_KEYS, OF_VALUES};
+use ottla_wire::internal::validation_configs::{KEY_CONFIGS, VALUE_CONFIGS};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::Controller;
@@ -49,7 +49,7 @@ pub struct Rules {
 impl Rules {
     /// Reads the configs that are set on a topic.
     pub fn of(configs: &BTreeMap<String, String>) -> Result<Rules, String> {
-        Ok(Rules { key: rule(OF_KEYS, configs)?, value: rule(OF_VALUES, configs)? })
+        Ok(Rules { key: rule(KEY_CONFIGS, configs)?, value: rule(VALUE_CONFIGS, configs)? })
     }
 
     pub fn is_empty(&self) -> bool {

@@ -23,7 +23,7 @@ struct Session {
 
 /// How much of a stopping broker's partitions one heartbeat hands over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pace {
+pub(super) enum HandoverPace {
     /// None, because the broker has not applied the last step yet.
     Wait,
     Step,
@@ -122,21 +122,21 @@ impl Sessions {
 
     /// Decides on the heartbeat of a stopping broker that has read the log up to `metadata_offset`,
     /// and notes a step. A shutdown that another controller has begun gets no more steps.
-    pub(super) fn pace(&mut self, id: i32, metadata_offset: i64, now_ms: u64) -> Pace {
-        let Some(session) = self.brokers.get_mut(&id) else { return Pace::All };
+    pub(super) fn pace(&mut self, id: i32, metadata_offset: i64, now_ms: u64) -> HandoverPace {
+        let Some(session) = self.brokers.get_mut(&id) else { return HandoverPace::All };
         if session.controlled_shutdown_offset < 0 {
             session.handover_ms = Some((now_ms, now_ms));
-            return Pace::Step;
+            return HandoverPace::Step;
         }
-        let Some((begun_ms, stepped_ms)) = session.handover_ms else { return Pace::All };
+        let Some((begun_ms, stepped_ms)) = session.handover_ms else { return HandoverPace::All };
         if now_ms.saturating_sub(begun_ms) >= HANDOVER_MS || now_ms.saturating_sub(stepped_ms) >= HANDOVER_STEP_MS {
-            return Pace::All;
+            return HandoverPace::All;
         }
         if metadata_offset < session.controlled_shutdown_offset {
-            return Pace::Wait;
+            return HandoverPace::Wait;
         }
         session.handover_ms = Some((begun_ms, now_ms));
-        Pace::Step
+        HandoverPace::Step
     }
 
     pub fn state(&self, id: i32) -> BrokerState {

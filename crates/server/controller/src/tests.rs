@@ -223,7 +223,7 @@ fn a_topic_is_created_with_its_partitions() {
 }
 
 #[test]
-fn defaults_fill_in_counts() {
+fn partition_and_replica_counts_have_defaults() {
     let mut cluster = Cluster::new(&[1]);
     let request = CreateTopicsRequest { topics: vec![topic("a", -1, -1)], ..Default::default() };
     let response = cluster.run(|controller| controller.create_topics(&request, &mut unlimited));
@@ -232,7 +232,7 @@ fn defaults_fill_in_counts() {
 }
 
 #[test]
-fn bad_topics_are_refused_with_kafkas_words() {
+fn invalid_topics_are_rejected_with_kafkas_messages() {
     let mut cluster = Cluster::new(&[1]);
     let mut refused = |wanted: CreatableTopic, code: ErrorCode, text: &str| {
         assert_eq!(cluster.create_one(wanted), (code, Some(text.to_owned())));
@@ -334,7 +334,7 @@ fn validate_only_creates_nothing() {
 }
 
 #[test]
-fn records_of_a_new_topic_stand_in_kafkas_order() {
+fn new_topic_records_are_in_kafkas_order() {
     let mut cluster = Cluster::new(&[1]);
     let config =
         |name: &str, value: &str| CreatableTopicConfig { name: name.to_owned(), value: Some(value.to_owned()), ..Default::default() };
@@ -521,7 +521,7 @@ fn a_clean_restart_keeps_the_leader_clean() {
 }
 
 #[test]
-fn a_killed_broker_leads_again_but_recovers() {
+fn a_killed_broker_is_reelected_in_the_recovering_state() {
     let mut cluster = Cluster::new(&[1]);
     cluster.create_one(topic("a", 1, 1));
     cluster.controller.expire_session(1);
@@ -549,7 +549,7 @@ fn a_silent_broker_is_fenced_and_its_partitions_move() {
 }
 
 #[test]
-fn a_controllers_own_broker_is_alive() {
+fn a_colocated_brokers_session_does_not_expire() {
     let mut cluster = Cluster::new(&[100]);
     cluster.controller.set_time(1_000_000);
     assert_eq!(cluster.run(Controller::fence_stale_broker), None);
@@ -598,7 +598,7 @@ fn the_next_controller_elects_the_remaining_leaders_of_an_unfenced_broker() {
 }
 
 #[test]
-fn preferred_leaders_are_put_back() {
+fn preferred_leaders_are_restored() {
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(assigned("a", &[(0, &[1, 2])]));
     let epoch = cluster.epoch(1);
@@ -621,7 +621,7 @@ fn preferred_leaders_are_put_back() {
 }
 
 #[test]
-fn a_pass_of_balancing_goes_on_where_the_last_one_ended() {
+fn leader_balancing_resumes_where_the_last_pass_ended() {
     let mut cluster = Cluster::new(&[1, 2]);
     let assignments: Vec<(i32, &[i32])> = (0..600).map(|index| (index, &[1, 2][..])).collect();
     let unbalance = |cluster: &mut Cluster, name: &str, count: i32| {
@@ -679,7 +679,7 @@ fn reassign(cluster: &mut Cluster, name: &str, replicas: Option<Vec<i32>>) -> (E
 }
 
 #[test]
-fn a_reassignment_adds_first_and_can_be_taken_back() {
+fn a_reassignment_adds_replicas_first_and_can_be_cancelled() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     cluster.create_one(topic("a", 1, 1));
     let now = |cluster: &Cluster| cluster.controller.image().topics.partition("a", 0).expect("a partition").clone();
@@ -715,7 +715,7 @@ fn the_replication_factor_stays_unless_it_may_change() {
 }
 
 #[test]
-fn a_topic_that_comes_to_prefer_any_leader_gets_one_in_the_next_pass() {
+fn enabling_unclean_election_elects_a_leader_in_the_next_pass() {
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(topic("a", 1, 2));
     // Stop the follower, then the leader, and restart the out-of-sync follower.
@@ -889,7 +889,7 @@ fn the_last_new_replica_in_sync_completes_a_reassignment() {
 }
 
 #[test]
-fn a_reassignment_ends_that_takes_back_an_earlier_one() {
+fn a_reassignment_that_reverts_an_earlier_one_completes() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     cluster.create_one(assigned("a", &[(0, &[1])]));
     assert_eq!(reassign(&mut cluster, "a", Some(vec![2])), (ErrorCode::None, None));

@@ -20,7 +20,7 @@ use ottla_wire::protocol::messages::delete_topics_response::DeletableTopicResult
 use ottla_wire::protocol::messages::*;
 
 use super::api_error::{ApiError, error_of};
-use super::config_policy::Accepted;
+use super::config_policy::PendingConfigs;
 use super::directories::is_cordoned;
 use super::placement::{UsableBroker, place};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, apply_quota};
@@ -61,7 +61,7 @@ impl Controller {
         let mut records = Vec::new();
         let too_many = self.planned_partitions(&wanted) > MAX_PARTITIONS_PER_REQUEST;
         let mut topics: Vec<CreatableTopicResult> = Vec::with_capacity(request.topics.len());
-        let (mut shown, accepted) = (ShownConfigs::default(), Accepted::default());
+        let (mut shown, accepted) = (ShownConfigs::default(), PendingConfigs::default());
         // Differs: Kafka compares a name only with existing topics, so one request can create two
         // topics whose names collide.
         let mut created_names: BTreeMap<String, &str> = BTreeMap::new();
@@ -144,7 +144,7 @@ impl Controller {
         quota: &mut dyn FnMut(usize) -> bool,
         records: &mut Vec<VersionedRecord>,
         shown: &mut ShownConfigs,
-        accepted: &Accepted,
+        accepted: &PendingConfigs,
     ) -> Result<CreatableTopicResult, ApiError> {
         if self.image.topics.topic(&topic.name).is_some() {
             let text = format!("Topic '{}' already exists.", topic.name);

@@ -28,7 +28,7 @@ const PREFIX: &str = "ottla.topic.";
 
 /// Returns the broker that holds a topic's backup. Few topics share one, because a replayed record
 /// copies all configs of its resource. The name must be an `i32`, or Apache Kafka's controller stops.
-fn holder(topic_id: Uuid) -> ConfigResource {
+fn backup_resource(topic_id: Uuid) -> ConfigResource {
     let [.., a, b, c, d] = topic_id.0;
     ConfigResource::broker(i32::from_be_bytes([a, b, c, d]) | i32::MIN)
 }
@@ -48,7 +48,7 @@ fn is_negative(broker: &str) -> bool {
 }
 
 fn backup_record(topic_id: Uuid, name: &str, value: Option<String>) -> VersionedRecord {
-    config_record(&holder(topic_id), &format!("{PREFIX}{topic_id}.{name}"), value)
+    config_record(&backup_resource(topic_id), &format!("{PREFIX}{topic_id}.{name}"), value)
 }
 
 struct Entry<'a> {
@@ -65,7 +65,7 @@ fn entries<'a>(image: &'a MetadataImage, holder: &ConfigResource) -> impl Iterat
 }
 
 fn backup_of(image: &MetadataImage, topic_id: Uuid) -> impl Iterator<Item = Entry<'_>> {
-    entries(image, &holder(topic_id)).filter(move |entry| entry.topic_id == topic_id)
+    entries(image, &backup_resource(topic_id)).filter(move |entry| entry.topic_id == topic_id)
 }
 
 /// Returns whether the backup has each of a topic's own configs, with the same value.

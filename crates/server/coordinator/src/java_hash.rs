@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_live_where_kafka_puts_them() {
+    fn group_partition_matches_kafka() {
         for (group, partition) in [("g1", 42), ("my-group", 12), ("console-consumer-1", 24), ("kr-txn", 44)] {
             assert_eq!(partition_for(group, 50), partition, "{group}");
         }

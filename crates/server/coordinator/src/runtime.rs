@@ -34,7 +34,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::timers::Now;
-use reads::{Question, Read, Reads, View};
+use reads::{ReadOperation, Read, Reads, View};
 use shard_task::ShardTask;
 
 /// Identifies a waiting request.
@@ -136,7 +136,7 @@ pub trait Shard: Send + 'static {
     /// Copies state that is not in the log, such as cluster metadata, from the live shard `latest`
     /// into this committed copy.
     #[doc(hidden)]
-    fn take_surroundings(&mut self, latest: &Self)
+    fn copy_context(&mut self, latest: &Self)
     where
         Self: Sized,
     {
@@ -467,7 +467,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         operation: impl Fn(&View<'_, S>) -> Option<T> + Send + 'static,
     ) -> Result<T, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
-        self.send(partition, Job::Read(Box::new(Question { operation, answer: None, sender })))?;
+        self.send(partition, Job::Read(Box::new(ReadOperation { operation, answer: None, sender })))?;
         receiver.await.unwrap_or(Err(ErrorCode::NotCoordinator))
     }
 

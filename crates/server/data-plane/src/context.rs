@@ -14,8 +14,8 @@ use std::sync::atomic::AtomicBool;
 
 use ottla_control_plane::authentication::Authentication;
 use ottla_control_plane::backup_state::Backups;
-use ottla_control_plane::balancing::desk::Desk;
-use ottla_control_plane::balancing::status::Board;
+use ottla_control_plane::balancing::poll_registry::PollRegistry;
+use ottla_control_plane::balancing::status::StatusBoard;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
 use ottla_control_plane::controller_link::heartbeat_connections::HeartbeatConnections;
 use ottla_control_plane::quorum::ControllerHandle;
@@ -24,7 +24,7 @@ use ottla_log::metadata::cache::MetadataCache;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_replication::append_queue::AppendQueue;
 use ottla_replication::replicas::Replicas;
-use ottla_server_common::complaints::Complaints;
+use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_server_common::request_context::{ListenerKind, RequestContext};
 use ottla_server_common::tasks::spawn_blocking;
 use ottla_tiered_storage::report::BackupReport;
@@ -62,8 +62,8 @@ pub struct Node {
     pub dynamic_config: Arc<DynamicConfig>,
     pub authentication: Arc<Authentication>,
     /// The brokers' long polls for balancer commands, while this node is the active controller.
-    pub balancer_desk: Desk,
-    pub balancer_status: Board,
+    pub balancer_polls: PollRegistry,
+    pub balancer_status: StatusBoard,
     pub clock: Arc<dyn Clock>,
     pub cluster_id: String,
     pub controller: ControllerHandle,
@@ -77,7 +77,7 @@ pub struct Node {
     /// The memory that large requests share, if it is limited.
     pub request_memory: Option<RequestMemory>,
     /// Rate-limits warnings about malformed requests.
-    pub complaints: Complaints,
+    pub warning_limiter: WarningLimiter,
     pub rejected_records: RejectedRecords,
     /// Whether the cluster has a subscription to client metrics. [`Telemetry`] keeps it current.
     pub has_telemetry_subscriptions: Arc<AtomicBool>,

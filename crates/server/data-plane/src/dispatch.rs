@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
-use ottla_server_common::account::Measured;
+use ottla_server_common::quota_usage::TimedFuture;
 use ottla_wire::internal::SharedSort;
 
 use super::context::{Broker, Node, Role};
@@ -36,7 +36,7 @@ pub struct Handled {
 
 impl Handled {
     /// Returns whether the connection serves another request right after this one.
-    pub(crate) fn lets_next_begin(&self) -> bool {
+    pub(crate) fn allows_pipelining(&self) -> bool {
         self.throttle_ms == 0 && !matches!(self.reply, Reply::Close(_))
     }
 }
@@ -167,7 +167,7 @@ pub async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<Handled, D
     let handled = match &ctx.account {
         None => work.await.map(|reply| Handled { reply, throttle_ms: 0 }),
         Some(account) => {
-            Measured::new(work, Arc::clone(account)).await.map(|reply| Handled { reply, throttle_ms: node.quotas.settle(&ctx, true) })
+            TimedFuture::new(work, Arc::clone(account)).await.map(|reply| Handled { reply, throttle_ms: node.quotas.settle(&ctx, true) })
         }
     };
     let kind = (ctx.api, ctx.connection.fetches_as_follower());

@@ -10,7 +10,7 @@
 //!   only position from which a batch above the limits is sent (KIP-74).
 //! - A partition is *awake* or *idle*, and requests read only awake ones. It goes idle when the
 //!   reader has caught up. It wakes when it changes, when a request names it, and when the
-//!   [`Viewpoint`] changes.
+//!   [`ReaderView`] changes.
 //! - Only a session's latest request collects changed partitions or marks partitions idle.
 //!
 //! Differs: Kafka reads all partitions of a session for each request.
@@ -29,7 +29,7 @@ use std::sync::{Arc, MutexGuard};
 use ottla_log::storage::log::FetchIsolation;
 use ottla_replication::leader_session::HURRY_EPOCH;
 use ottla_replication::waiters::Waiter;
-use ottla_replication::waiters::news::{News, Watch, WatchGuard};
+use ottla_replication::waiters::dirty_partitions::{DirtyPartitions, Watch, WatchGuard};
 use ottla_security::principal::Principal;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
@@ -62,7 +62,7 @@ pub enum TopicKey {
 
 /// What a client wants to read of one partition.
 #[derive(Clone, Debug)]
-pub struct WantedPartition {
+pub struct PartitionFetch {
     pub(crate) topic: TopicKey,
     pub partition: i32,
     pub(crate) current_leader_epoch: i32,
@@ -75,18 +75,18 @@ pub struct WantedPartition {
 
 /// The properties of a request that determine its fetch session.
 #[derive(Clone, Debug)]
-pub(crate) struct SessionTerms {
+pub(crate) struct SessionParams {
     pub(crate) uses_topic_ids: bool,
     /// Whether this is a follower's session, which can evict client sessions but not vice versa.
     pub(crate) is_privileged: bool,
     /// The only principal that may use the session, if there is an authorizer.
     pub(crate) owner: Option<Arc<Principal>>,
-    pub(crate) viewpoint: Viewpoint,
+    pub(crate) viewpoint: ReaderView,
 }
 
 /// The properties of a reader that affect the result of a read, apart from the byte limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Viewpoint {
+pub(crate) struct ReaderView {
     pub(crate) isolation: FetchIsolation,
     /// The id and epoch of the broker that fetches as a follower.
     pub(crate) follower: Option<(i32, i64)>,
@@ -103,45 +103,45 @@ pub(crate) struct Viewpoint {
 /// The partitions that a request must read, and its session.
 #[derive(Debug)]
 pub struct FetchContext {
-    pub wanted: Vec<WantedPartition>,
-    kind: Kind,
+    pub wanted: Vec<PartitionFetch>,
+    kind: SessionKind,
 }
 
 impl FetchContext {
     /// Returns the session of the request, or 0 if it has none or wants a new one.
     pub(crate) fn session_id(&self) -> i32 {
         match &self.kind {
-            Kind::Sessionless | Kind::WantsSession(_) => NO_SESSION,
-            Kind::Incremental(session, _) => session.lock().id,
+            SessionKind::Sessionless | SessionKind::WantsSession(_) => NO_SESSION,
+            SessionKind::Incremental(session, _) => session.lock().id,
         }
     }
 
     /// Returns whether the request continues a session, which may hold more than `wanted`.
     pub(crate) fn is_incremental(&self) -> bool {
-        matches!(self.kind, Kind::Incremental(..))
+        matches!(self.kind, SessionKind::Incremental(..))
     }
 
     /// Registers `waiter` to be woken when an idle partition changes.
-    pub(crate) fn send_news_to(&self, waiter: &Arc<Waiter>) {
+    pub(crate) fn wake_on_change(&self, waiter: &Arc<Waiter>) {
         if let Some(session) = self.kind.session() {
-            session.news.send_to(waiter);
+            session.dirty.send_to(waiter);
         }
     }
 
     /// Appends the woken partitions to `wanted`. Returns whether to respond at once.
-    pub(crate) fn take_news(&mut self) -> bool {
+    pub(crate) fn take_changed(&mut self) -> bool {
         let Some(mut session) = self.kind.session() else { return false };
-        for at in session.news.take() {
+        for at in session.dirty.take() {
             self.wanted.extend(session.wake(at).cloned());
         }
-        session.news.take_hurry()
+        session.dirty.take_hurry()
     }
 
     /// Marks a partition idle until the returned watch fires. Call after [`FetchSessions::close`].
-    pub(crate) fn rest(&self, wanted: &WantedPartition) -> Option<Arc<Watch>> {
+    pub(crate) fn rest(&self, wanted: &PartitionFetch) -> Option<Arc<Watch>> {
         let mut session = self.kind.session()?;
         let at = *session.index.get(&(wanted.topic.clone(), wanted.partition))?;
-        let guard = session.news.watch(at);
+        let guard = session.dirty.watch(at);
         let watch = guard.watch();
         session.partitions[at].as_mut()?.watch = Some(guard);
         Some(watch)
@@ -149,17 +149,17 @@ impl FetchContext {
 }
 
 #[derive(Debug)]
-enum Kind {
+enum SessionKind {
     Sessionless,
-    WantsSession(Box<SessionTerms>),
+    WantsSession(Box<SessionParams>),
     /// The session, and its epoch after this request.
     Incremental(Arc<Mutex<FetchSession>>, i32),
 }
 
-impl Kind {
+impl SessionKind {
     /// Returns the session that the request continues, unless a later request has arrived.
     fn session(&self) -> Option<MutexGuard<'_, FetchSession>> {
-        let Kind::Incremental(session, epoch) = self else { return None };
+        let SessionKind::Incremental(session, epoch) = self else { return None };
         Some(session.lock()).filter(|session| session.epoch == *epoch)
     }
 }
@@ -170,16 +170,16 @@ struct FetchSession {
     epoch: i32,
     uses_topic_ids: bool,
     is_privileged: bool,
-    viewpoint: Viewpoint,
+    viewpoint: ReaderView,
     /// A removed partition leaves `None`, because watches refer to partitions by index.
     partitions: Vec<Option<CachedPartition>>,
     /// The position of each partition in `partitions`.
     index: HashMap<(TopicKey, i32), usize>,
     /// The highest read-order number assigned so far.
-    last_turn: u64,
+    last_read_order: u64,
     /// The indexes of all awake partitions. Between requests it may contain stale entries.
     awake: Vec<usize>,
-    news: Arc<News>,
+    dirty: Arc<DirtyPartitions>,
     /// When the sweep last woke partitions, and the position at which it continues.
     swept_ms: u64,
     sweep_at: usize,
@@ -187,7 +187,7 @@ struct FetchSession {
 
 #[derive(Debug)]
 struct CachedPartition {
-    wanted: WantedPartition,
+    wanted: PartitionFetch,
     /// Requests read the partitions in the order of this number.
     turn: u64,
     /// The last value sent to the client, or -1 after an error, so that recovery is reported too.
@@ -241,8 +241,8 @@ impl FetchSessions {
         &self,
         session_id: i32,
         epoch: i32,
-        terms: SessionTerms,
-        requested: Vec<WantedPartition>,
+        terms: SessionParams,
+        requested: Vec<PartitionFetch>,
         forgotten: &[(TopicKey, i32)],
         now_ms: u64,
     ) -> Result<FetchContext, ErrorCode> {
@@ -255,7 +255,7 @@ impl FetchSessions {
             {
                 slot.remove();
             }
-            let kind = if epoch == FINAL_EPOCH || !fits { Kind::Sessionless } else { Kind::WantsSession(Box::new(terms)) };
+            let kind = if epoch == FINAL_EPOCH || !fits { SessionKind::Sessionless } else { SessionKind::WantsSession(Box::new(terms)) };
             return Ok(FetchContext { wanted: requested, kind });
         }
         let mut state = self.state.lock();
@@ -265,7 +265,7 @@ impl FetchSessions {
         let mut session = shared.lock();
         if session.epoch != epoch {
             if epoch == HURRY_EPOCH && terms.is_privileged && session.viewpoint.follower == terms.viewpoint.follower {
-                session.news.hurry();
+                session.dirty.hurry();
             }
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
@@ -275,7 +275,7 @@ impl FetchSessions {
         session.update(&requested, forgotten);
         if session.index.is_empty() {
             state.slots.remove(&session_id);
-            return Ok(FetchContext { wanted: requested, kind: Kind::Sessionless });
+            return Ok(FetchContext { wanted: requested, kind: SessionKind::Sessionless });
         }
         slot.last_used_ms = now_ms;
         slot.size = session.index.len();
@@ -283,7 +283,7 @@ impl FetchSessions {
         session.epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         let (wanted, next_epoch) = (session.begin_request(terms, now_ms), session.epoch);
         drop(session);
-        Ok(FetchContext { wanted, kind: Kind::Incremental(shared, next_epoch) })
+        Ok(FetchContext { wanted, kind: SessionKind::Incremental(shared, next_epoch) })
     }
 
     /// Returns the session id for the response and the results to include. `results` has one entry
@@ -295,16 +295,16 @@ impl FetchSessions {
         now_ms: u64,
     ) -> (i32, Vec<(TopicKey, PartitionData)>) {
         match &context.kind {
-            Kind::Sessionless => (NO_SESSION, results),
-            Kind::WantsSession(terms) => {
-                let id = self.create(&context.wanted, &results, SessionTerms::clone(terms), now_ms);
+            SessionKind::Sessionless => (NO_SESSION, results),
+            SessionKind::WantsSession(terms) => {
+                let id = self.create(&context.wanted, &results, SessionParams::clone(terms), now_ms);
                 (id, results)
             }
-            Kind::Incremental(session, _) => {
+            SessionKind::Incremental(session, _) => {
                 let mut session = session.lock();
                 results.retain(|(topic, data)| {
                     let Some(&at) = session.index.get(&(topic.clone(), data.partition_index)) else { return true };
-                    session.is_news(at, data)
+                    session.must_respond(at, data)
                 });
                 (session.id, results)
             }
@@ -312,8 +312,8 @@ impl FetchSessions {
     }
 
     /// Creates a session. Returns 0 if the cache is full.
-    fn create(&self, wanted: &[WantedPartition], results: &[(TopicKey, PartitionData)], terms: SessionTerms, now_ms: u64) -> i32 {
-        let SessionTerms { uses_topic_ids, is_privileged, owner, viewpoint } = terms;
+    fn create(&self, wanted: &[PartitionFetch], results: &[(TopicKey, PartitionData)], terms: SessionParams, now_ms: u64) -> i32 {
+        let SessionParams { uses_topic_ids, is_privileged, owner, viewpoint } = terms;
         if self.max_sessions == 0 {
             return NO_SESSION;
         }
@@ -335,16 +335,16 @@ impl FetchSessions {
             viewpoint,
             partitions: Vec::new(),
             index: HashMap::new(),
-            last_turn: 0,
+            last_read_order: 0,
             awake: Vec::new(),
-            news: Arc::default(),
+            dirty: Arc::default(),
             swept_ms: now_ms,
             sweep_at: 0,
         };
         session.update(wanted, &[]);
         for (topic, data) in results {
             if let Some(&at) = session.index.get(&(topic.clone(), data.partition_index)) {
-                session.is_news(at, data);
+                session.must_respond(at, data);
             }
         }
         let size = session.index.len();
@@ -378,7 +378,7 @@ impl State {
 }
 
 impl FetchSession {
-    fn update(&mut self, requested: &[WantedPartition], forgotten: &[(TopicKey, i32)]) {
+    fn update(&mut self, requested: &[PartitionFetch], forgotten: &[(TopicKey, i32)]) {
         for wanted in requested {
             let at = *self.index.entry((wanted.topic.clone(), wanted.partition)).or_insert(self.partitions.len());
             match self.partitions.get_mut(at).and_then(Option::as_mut) {
@@ -387,8 +387,8 @@ impl FetchSession {
                     self.wake(at);
                 }
                 None => {
-                    self.last_turn += 1;
-                    let turn = self.last_turn;
+                    self.last_read_order += 1;
+                    let turn = self.last_read_order;
                     let cached = CachedPartition { wanted: wanted.clone(), turn, high_watermark: -1, log_start_offset: -1, watch: None };
                     self.partitions.push(Some(cached));
                     self.awake.push(at);
@@ -401,12 +401,12 @@ impl FetchSession {
             }
         }
         if self.partitions.len() > 2 * self.index.len() {
-            self.close_holes();
+            self.compact_partitions();
         }
     }
 
     /// Compacts `partitions`. This changes their indexes, so it wakes all of them.
-    fn close_holes(&mut self) {
+    fn compact_partitions(&mut self) {
         self.partitions.retain(Option::is_some);
         for (at, cached) in self.partitions.iter_mut().flatten().enumerate() {
             cached.watch = None;
@@ -416,7 +416,7 @@ impl FetchSession {
     }
 
     /// Wakes the partition at this index, and returns it if it was idle.
-    fn wake(&mut self, at: usize) -> Option<&WantedPartition> {
+    fn wake(&mut self, at: usize) -> Option<&PartitionFetch> {
         let cached = self.partitions.get_mut(at)?.as_mut()?;
         drop(cached.watch.take()?);
         self.awake.push(at);
@@ -424,7 +424,7 @@ impl FetchSession {
     }
 
     /// Returns the partitions that a request must read, in read order.
-    fn begin_request(&mut self, terms: SessionTerms, now_ms: u64) -> Vec<WantedPartition> {
+    fn begin_request(&mut self, terms: SessionParams, now_ms: u64) -> Vec<PartitionFetch> {
         let count = self.partitions.len();
         let mut due = (now_ms.saturating_sub(self.swept_ms).min(SWEEP_MS) * count as u64 / SWEEP_MS) as usize;
         if self.viewpoint != terms.viewpoint || self.is_privileged != terms.is_privileged {
@@ -437,8 +437,8 @@ impl FetchSession {
             (self.swept_ms, self.sweep_at) = (now_ms, (self.sweep_at + due) % count);
         }
         // Recorded last, so that the fetch time is not credited to a partition whose read may fail.
-        self.news.note_fetch(now_ms);
-        for at in self.news.take() {
+        self.dirty.note_fetch(now_ms);
+        for at in self.dirty.take() {
             self.wake(at);
         }
         self.awake.retain(|&at| self.partitions[at].as_ref().is_some_and(|cached| cached.watch.is_none()));
@@ -449,34 +449,34 @@ impl FetchSession {
         wanted
     }
 
-    /// As [`CachedPartition::is_news`]. A partition with records also goes behind the others.
-    fn is_news(&mut self, at: usize, data: &PartitionData) -> bool {
+    /// As [`CachedPartition::must_respond`]. A partition with records also goes behind the others.
+    fn must_respond(&mut self, at: usize, data: &PartitionData) -> bool {
         let Some(cached) = &mut self.partitions[at] else { return true };
         if has_records(data) {
-            self.last_turn += 1;
-            cached.turn = self.last_turn;
+            self.last_read_order += 1;
+            cached.turn = self.last_read_order;
         }
-        cached.is_news(data)
+        cached.must_respond(data)
     }
 }
 
 impl CachedPartition {
     /// Returns whether the response must include this partition, and caches the values sent.
-    fn is_news(&mut self, data: &PartitionData) -> bool {
-        let mut news = has_records(data) || data.preferred_read_replica >= 0 || data.diverging_epoch.epoch >= 0;
+    fn must_respond(&mut self, data: &PartitionData) -> bool {
+        let mut dirty = has_records(data) || data.preferred_read_replica >= 0 || data.diverging_epoch.epoch >= 0;
         if self.high_watermark != data.high_watermark {
             self.high_watermark = data.high_watermark;
-            news = true;
+            dirty = true;
         }
         if self.log_start_offset != data.log_start_offset {
             self.log_start_offset = data.log_start_offset;
-            news = true;
+            dirty = true;
         }
         if data.error_code != ErrorCode::None.code() {
             self.high_watermark = -1;
-            news = true;
+            dirty = true;
         }
-        news
+        dirty
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use ottla_client::conn::{ConnectionOptions, RequestError};
 use ottla_client::nodes::{NodeConnections, NodeCredentials, NodeError, Purpose};
-use ottla_client::troubles::Troubles;
+use ottla_client::outage_log::OutageLog;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_log::metadata::cache::MetadataCache;
 use ottla_log::metadata::image::MetadataImage;
@@ -31,7 +31,7 @@ pub struct InterBroker {
     request_timeout: Duration,
     metadata: Arc<MetadataCache>,
     connections: NodeConnections,
-    troubles: Troubles,
+    troubles: OutageLog,
 }
 
 /// Whether a partition's leader is this broker or another one.
@@ -58,7 +58,7 @@ impl InterBroker {
             request_timeout,
             metadata,
             connections: NodeConnections::with_credentials(options, credentials),
-            troubles: Troubles::default(),
+            troubles: OutageLog::default(),
         })
     }
 
@@ -84,7 +84,7 @@ impl InterBroker {
         let mut is_denied = false;
         response.each_error_code(&mut |code| is_denied |= code == ErrorCode::ClusterAuthorizationFailed.code());
         if is_denied {
-            self.note_trouble(broker, address, "it denies this node CLUSTER_ACTION");
+            self.warn_of_failure(broker, address, "it denies this node CLUSTER_ACTION");
         } else {
             self.troubles.succeeded(address);
         }
@@ -93,14 +93,14 @@ impl InterBroker {
 
     /// Logs why a request to another broker has failed, and returns the error code for it.
     fn report_failure(&self, broker: i32, address: (&str, u16), error: &NodeError) -> ErrorCode {
-        self.note_trouble(broker, address, &error.to_string());
+        self.warn_of_failure(broker, address, &error.to_string());
         match error {
             NodeError::Request(RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }) => ErrorCode::UnsupportedVersion,
             _ => ErrorCode::NetworkException,
         }
     }
 
-    fn note_trouble(&self, broker: i32, address: (&str, u16), cause: &str) {
+    fn warn_of_failure(&self, broker: i32, address: (&str, u16), cause: &str) {
         self.troubles.failed(address, format!("this broker cannot work with broker {broker}: {cause}"));
     }
 
@@ -130,7 +130,7 @@ mod tests {
     use ottla_wire::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
     #[tokio::test]
-    async fn a_broker_is_called_where_the_metadata_says() {
+    async fn a_broker_is_called_at_its_registered_address() {
         let mock = Mock::start(|_: ListGroupsRequest| async { ListGroupsResponse { error_code: 7, ..Default::default() } }).await;
         let response = mock.brokers.call(PEER, &ListGroupsRequest::default()).await;
         assert_eq!(response.expect("an answer").error_code, 7);

@@ -11,7 +11,7 @@ pub use crate::storage::check::accept_loss::accept_loss;
 pub use crate::storage::dir_health::stall::{Stall, is_any_stalled};
 use crate::storage::errors::StorageError;
 pub use crate::storage::fs::calls::{Call, step};
-pub use crate::storage::hangs::{HangLimits, HangWatch, Sight};
+pub use crate::storage::hangs::{HangLimits, HangWatch, HangReport};
 pub use crate::storage::log::repair::{RepairError, Source};
 use crate::storage::log_dirs;
 pub use crate::storage::log_dirs::rebuild::Rebuild;
@@ -21,7 +21,7 @@ use ottla_wire::common::uuid::Uuid;
 
 /// Detection and reporting of corrupt log data.
 pub mod damage {
-    pub use crate::storage::damage::{Damage, Discoveries, age, announce, discoveries, distrust_fresh_bytes, report};
+    pub use crate::storage::damage::{Damage, DamageStats, age, announce, discoveries, distrust_fresh_bytes, report};
 }
 
 /// Warnings for dynamic broker configs that a cluster accepts but cannot apply.
@@ -107,6 +107,6 @@ pub struct StartFinding {
 
 /// Returns the leader epoch of the last possibly unclean election, by topic id and partition.
 /// Elections that a snapshot skips count as possibly unclean.
-pub fn doubtful_elections(delta: &MetadataDelta) -> &BTreeMap<(Uuid, i32), i32> {
-    &delta.doubtful_elections
+pub fn maybe_unclean_elections(delta: &MetadataDelta) -> &BTreeMap<(Uuid, i32), i32> {
+    &delta.possibly_unclean_elections
 }

@@ -30,7 +30,7 @@ use crate::storage::fs::calls;
 const REACTION_TIME: Duration = Duration::from_millis(50);
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Each request that waits for a disk keeps a thread, and Tokio's 512 would leave none for the others.
-const MOST_THREADS: usize = 1 << 16;
+const MAX_THREADS: usize = 1 << 16;
 
 static WORKERS: OnceLock<Workers> = OnceLock::new();
 static IS_ALARMED: AtomicBool = AtomicBool::new(false);
@@ -49,7 +49,7 @@ pub struct Workers {
 #[derive(Default)]
 struct State {
     /// Whether the spare worker is parked, or about to be.
-    is_calm: bool,
+    is_spare_parked: bool,
     alarms: u64,
 }
 
@@ -64,7 +64,7 @@ impl Workers {
         let chosen = std::env::var("TOKIO_WORKER_THREADS").ok().map(|count| count.parse::<NonZero<usize>>()).transpose();
         let chosen = chosen.map_err(|_| io::Error::other("TOKIO_WORKER_THREADS must be a number above 0"))?;
         let count = chosen.or_else(|| std::thread::available_parallelism().ok()).map_or(1, NonZero::get);
-        let runtime = Builder::new_multi_thread().worker_threads(count + 1).max_blocking_threads(MOST_THREADS).enable_all().build()?;
+        let runtime = Builder::new_multi_thread().worker_threads(count + 1).max_blocking_threads(MAX_THREADS).enable_all().build()?;
         let new =
             || Workers { runtime: runtime.handle().clone(), state: Mutex::default(), released: Condvar::new(), tasks: Mutex::default() };
         WORKERS.get_or_init(new).calm();
@@ -75,7 +75,7 @@ impl Workers {
     ///
     /// Tokio stops its timers when all workers have stopped, and a poll without a worker that then uses
     /// one panics. So the runtime is left running if such a poll may still be in progress.
-    pub fn stop(runtime: Runtime, patience: Duration) {
+    pub fn stop(runtime: Runtime, timeout: Duration) {
         const STEPS: u32 = 100;
         IS_STOPPED.store(true, Ordering::SeqCst);
         if let Some(workers) = WORKERS.get().filter(|workers| workers.runtime.id() == runtime.handle().id()) {
@@ -83,9 +83,9 @@ impl Workers {
         }
         for _ in 0..STEPS {
             if POLLS_WITHOUT_WORKER.load(Ordering::SeqCst) == 0 && !is_any_stalled() {
-                return runtime.shutdown_timeout(patience);
+                return runtime.shutdown_timeout(timeout);
             }
-            std::thread::sleep(patience / STEPS);
+            std::thread::sleep(timeout / STEPS);
         }
         std::mem::forget(runtime);
     }
@@ -115,26 +115,26 @@ impl Workers {
         IS_ALARMED.store(true, Ordering::SeqCst);
         state.alarms += 1;
         self.released.notify_all();
-        std::mem::take(&mut state.is_calm)
+        std::mem::take(&mut state.is_spare_parked)
     }
 
     /// Ends an alarm. No worker may be blocked any more.
     pub fn calm(&'static self) {
         let mut state = lock(&self.state);
-        if !std::mem::replace(&mut state.is_calm, true) {
-            self.runtime.spawn(self.hold_back(state.alarms));
+        if !std::mem::replace(&mut state.is_spare_parked, true) {
+            self.runtime.spawn(self.park_spare(state.alarms));
         }
     }
 
     /// Parks a worker as the spare until the next alarm.
-    async fn hold_back(&'static self, alarms: u64) {
+    async fn park_spare(&'static self, alarms: u64) {
         // Yielding empties this worker's LIFO slot, which other workers cannot steal from.
         tokio::task::yield_now().await;
         // This worker may have been driving I/O and timers. An external spawn wakes another.
         let woken = std::thread::Builder::new().spawn(|| drop(self.runtime.spawn(async {})));
         let mut state = lock(&self.state);
         if woken.is_err() {
-            state.is_calm = false;
+            state.is_spare_parked = false;
         } else if state.alarms == alarms {
             IS_ALARMED.store(false, Ordering::SeqCst);
             drop(self.released.wait_while(state, |state| state.alarms == alarms));
@@ -270,9 +270,9 @@ impl<T: Send> Substitutable for Shared<T> {
 /// Polls a task for as long as its worker does not.
 async fn substitute(task: Weak<dyn Substitutable>) {
     /// Wakes the original task when its substitute ends or panics.
-    struct Return(Weak<dyn Substitutable>);
+    struct WakeOnDrop(Weak<dyn Substitutable>);
 
-    impl Drop for Return {
+    impl Drop for WakeOnDrop {
         fn drop(&mut self) {
             self.0.upgrade().inspect(|task| task.wake());
         }
@@ -281,9 +281,9 @@ async fn substitute(task: Weak<dyn Substitutable>) {
     // A poll that began before the alarm may be about to block.
     tokio::time::sleep(REACTION_TIME).await;
     let Some(polls) = task.upgrade().map(|task| task.polls()) else { return };
-    drop(Return(Weak::clone(&task)));
+    drop(WakeOnDrop(Weak::clone(&task)));
     tokio::time::sleep(REACTION_TIME).await;
-    let task = Return(task);
+    let task = WakeOnDrop(task);
     let is_kept_back = |task: &Arc<dyn Substitutable>| task.polls() == polls;
     std::future::poll_fn(|context| {
         let Some(task) = task.0.upgrade().filter(is_kept_back) else { return Poll::Ready(()) };

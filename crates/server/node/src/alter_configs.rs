@@ -43,11 +43,11 @@ pub(crate) struct Alteration<'a> {
 }
 
 /// The result for one resource: an error code and message.
-pub(crate) type Verdict = (ErrorCode, Option<String>);
+pub(crate) type ResourceResult = (ErrorCode, Option<String>);
 
 /// How a request reached this node, which determines what was already validated.
 #[derive(Clone, Copy)]
-pub(crate) enum Via<'a> {
+pub(crate) enum RequestRoute<'a> {
     /// A client has sent it to this broker.
     Broker,
     /// A client has sent it to this controller.
@@ -56,21 +56,21 @@ pub(crate) enum Via<'a> {
     OtherBroker,
 }
 
-impl<'a> Via<'a> {
-    pub(crate) fn of(ctx: &RequestContext, image: &'a MetadataImage) -> Via<'a> {
+impl<'a> RequestRoute<'a> {
+    pub(crate) fn of(ctx: &RequestContext, image: &'a MetadataImage) -> RequestRoute<'a> {
         match ctx.listener_kind {
-            ListenerKind::Broker => Via::Broker,
-            ListenerKind::Controller if ctx.forwarded.is_some() => Via::OtherBroker,
-            ListenerKind::Controller => Via::Controller(image),
+            ListenerKind::Broker => RequestRoute::Broker,
+            ListenerKind::Controller if ctx.forwarded.is_some() => RequestRoute::OtherBroker,
+            ListenerKind::Controller => RequestRoute::Controller(image),
         }
     }
 }
 
 /// Refuses an alteration that the client may not make.
-type Authorize<'a> = &'a dyn Fn(&Alteration<'_>) -> Result<(), Verdict>;
+type Authorize<'a> = &'a dyn Fn(&Alteration<'_>) -> Result<(), ResourceResult>;
 
 /// Checks the client's right to make an alteration on a listener of this kind.
-pub(crate) fn authorize(access: Access<'_>, listener: ListenerKind, alteration: &Alteration<'_>) -> Result<(), Verdict> {
+pub(crate) fn authorize(access: Access<'_>, listener: ListenerKind, alteration: &Alteration<'_>) -> Result<(), ResourceResult> {
     let is_of_loggers = alteration.resource_type == ConfigResourceType::BrokerLogger.code();
     let allowed = match listener {
         ListenerKind::Controller if is_of_loggers => access.check(ClusterAction, Resource::CLUSTER),
@@ -82,10 +82,10 @@ pub(crate) fn authorize(access: Access<'_>, listener: ListenerKind, alteration: 
 /// Returns the local result for each alteration, or `None` if the controller must handle it.
 pub(crate) fn preprocess(
     config: &DynamicConfig,
-    via: Via<'_>,
+    via: RequestRoute<'_>,
     alterations: &[Alteration<'_>],
     authorize: Authorize<'_>,
-) -> Vec<Option<Verdict>> {
+) -> Vec<Option<ResourceResult>> {
     let mut seen = BTreeSet::new();
     let repeated: BTreeSet<_> = alterations
         .iter()
@@ -104,15 +104,15 @@ pub(crate) fn preprocess(
 /// Merges the controller's results, keyed by resource type and name, into those of [`preprocess`].
 pub(crate) fn complete(
     alterations: &[Alteration<'_>],
-    verdicts: Vec<Option<Verdict>>,
-    mut answers: BTreeMap<(i8, String), Verdict>,
-) -> Vec<Verdict> {
+    verdicts: Vec<Option<ResourceResult>>,
+    mut answers: BTreeMap<(i8, String), ResourceResult>,
+) -> Vec<ResourceResult> {
     let missing = || (ErrorCode::UnknownServerError, Some(ErrorCode::UnknownServerError.message().to_owned()));
     let mut answer = |it: &Alteration<'_>| answers.remove(&(it.resource_type, it.resource_name.to_owned())).unwrap_or_else(missing);
     alterations.iter().zip(verdicts).map(|(alteration, verdict)| verdict.unwrap_or_else(|| answer(alteration))).collect()
 }
 
-fn check(config: &DynamicConfig, via: Via<'_>, alteration: &Alteration<'_>, authorize: Authorize<'_>) -> Result<Option<Verdict>, Verdict> {
+fn check(config: &DynamicConfig, via: RequestRoute<'_>, alteration: &Alteration<'_>, authorize: Authorize<'_>) -> Result<Option<ResourceResult>, ResourceResult> {
     let mut names = BTreeSet::new();
     if !alteration.changes.iter().all(|change| names.insert(change.name)) {
         return Err(invalid_request("Error due to duplicate config keys".to_owned()));
@@ -126,8 +126,8 @@ fn check(config: &DynamicConfig, via: Via<'_>, alteration: &Alteration<'_>, auth
     match ConfigResourceType::from_code(alteration.resource_type) {
         Some(ConfigResourceType::Broker) => {
             match via {
-                Via::Broker => broker(config, alteration)?,
-                Via::Controller(image) => {
+                RequestRoute::Broker => broker(config, alteration)?,
+                RequestRoute::Controller(image) => {
                     only_removes_cordoned_directories(image, alteration)?;
                     let is_elsewhere = alteration.resource_name.parse().is_ok_and(|id: i32| id != config.static_config().node_id);
                     if is_elsewhere {
@@ -139,7 +139,7 @@ fn check(config: &DynamicConfig, via: Via<'_>, alteration: &Alteration<'_>, auth
                         broker(config, alteration)?;
                     }
                 }
-                Via::OtherBroker => {}
+                RequestRoute::OtherBroker => {}
             }
             Ok(None)
         }
@@ -154,13 +154,13 @@ fn check(config: &DynamicConfig, via: Via<'_>, alteration: &Alteration<'_>, auth
     }
 }
 
-fn invalid_request(text: String) -> Verdict {
+fn invalid_request(text: String) -> ResourceResult {
     (ErrorCode::InvalidRequest, Some(text))
 }
 
 /// Checks that the change adds nothing to `cordoned.log.dirs`, because only the broker itself knows
 /// its directories. Source: `ConfigurationControlManager.isCordonedLogDirsInvalid`.
-fn only_removes_cordoned_directories(image: &MetadataImage, alteration: &Alteration<'_>) -> Result<(), Verdict> {
+fn only_removes_cordoned_directories(image: &MetadataImage, alteration: &Alteration<'_>) -> Result<(), ResourceResult> {
     const NAME: &str = "cordoned.log.dirs";
     let resource = ConfigResource { type_: ConfigResourceType::Broker, name: alteration.resource_name.to_owned() };
     let directories = |list: &str| -> BTreeSet<String> { list.split(',').map(|dir| dir.trim().to_owned()).collect() };
@@ -175,7 +175,7 @@ fn only_removes_cordoned_directories(image: &MetadataImage, alteration: &Alterat
 }
 
 /// Checks that this broker can use the configs that the change leaves it with.
-fn broker(config: &DynamicConfig, alteration: &Alteration<'_>) -> Result<(), Verdict> {
+fn broker(config: &DynamicConfig, alteration: &Alteration<'_>) -> Result<(), ResourceResult> {
     let name = alteration.resource_name;
     let per_broker = !name.is_empty();
     let id = config.static_config().node_id;
@@ -202,7 +202,7 @@ fn broker(config: &DynamicConfig, alteration: &Alteration<'_>) -> Result<(), Ver
     })
 }
 
-fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), Verdict> {
+fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), ResourceResult> {
     let value = change.value.unwrap_or_default();
     match change.operation {
         SET => {
@@ -242,7 +242,7 @@ fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), Verdict> {
 }
 
 /// Checks that the loggers and the levels exist.
-fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Verdict> {
+fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), ResourceResult> {
     let name = alteration.resource_name;
     match name.parse::<i32>() {
         Ok(id) if id == node_id => {}
@@ -300,7 +300,7 @@ mod tests {
         let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
         let changes = changes.iter().map(|&(name, operation, value)| Change { name, operation, value }).collect();
         let alteration = Alteration { resource_type: resource.0, resource_name: resource.1, replaces_all: false, changes };
-        let [verdict] = &preprocess(&config, Via::Broker, &[alteration], &|_| Ok(()))[..] else { panic!("one resource, one verdict") };
+        let [verdict] = &preprocess(&config, RequestRoute::Broker, &[alteration], &|_| Ok(()))[..] else { panic!("one resource, one verdict") };
         verdict.clone().map(|(code, text)| (code, text.unwrap_or_default()))
     }
 
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_that_a_broker_can_take_go_on_to_the_controller() {
+    fn valid_broker_changes_are_forwarded_to_the_controller() {
         assert_eq!(verdict((4, "1"), &[("log.retention.ms", SET, Some("5"))]), None);
         assert_eq!(verdict((4, ""), &[("message.max.bytes", SET, Some("5")), ("log.retention.ms", DELETE, None)]), None);
         assert_eq!(verdict((4, ""), &[("log.cleanup.policy", APPEND, Some("compact"))]), None);
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_guards_of_the_metrics_change_only_with_a_restart() {
+    fn metrics_endpoint_security_configs_need_a_restart() {
         assert_eq!(
             verdict((4, "1"), &[("metrics.password", SET, Some("new")), ("metrics.ssl.client.auth", SET, Some("required"))]),
             invalid("Cannot update these configs dynamically: [metrics.password, metrics.ssl.client.auth]")
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_that_a_broker_cannot_take_are_refused_in_kafkas_words() {
+    fn invalid_broker_changes_are_rejected_with_kafkas_messages() {
         assert_eq!(
             verdict((4, "1"), &[("num.partitions", SET, Some("5"))]),
             invalid("Cannot update these configs dynamically: [num.partitions]")
@@ -380,10 +380,10 @@ mod tests {
     }
 
     #[test]
-    fn a_resource_appears_once() {
+    fn duplicate_resources_are_rejected() {
         let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
         let alteration = |resource_name| Alteration { resource_type: 2, resource_name, replaces_all: true, changes: Vec::new() };
-        let verdicts = preprocess(&config, Via::Broker, &[alteration("a"), alteration("b"), alteration("a")], &|_| Ok(()));
+        let verdicts = preprocess(&config, RequestRoute::Broker, &[alteration("a"), alteration("b"), alteration("a")], &|_| Ok(()));
         assert_eq!(verdicts.iter().map(Option::is_some).collect::<Vec<_>>(), [true, false, true]);
     }
 
@@ -398,17 +398,17 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_leaves_other_brokers_configs_to_them_but_cordons_nothing() {
+    fn a_controller_skips_broker_validation_but_rejects_cordoning() {
         let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
         let mut image = MetadataImage::default();
-        let verdict = |via: Via<'_>, operation: i8, value: &str| {
+        let verdict = |via: RequestRoute<'_>, operation: i8, value: &str| {
             let changes = vec![Change { name: "cordoned.log.dirs", operation, value: Some(value) }];
             let alteration = Alteration { resource_type: 4, resource_name: "9", replaces_all: false, changes };
             preprocess(&config, via, &[alteration], &|_| Ok(())).remove(0).map(|(code, _)| code)
         };
-        assert_eq!(verdict(Via::Broker, SET, "/a"), Some(ErrorCode::InvalidRequest), "this is not broker 9");
-        assert_eq!(verdict(Via::OtherBroker, SET, "/a"), None);
-        assert_eq!(verdict(Via::Controller(&image), SET, "/a"), Some(ErrorCode::InvalidConfig));
+        assert_eq!(verdict(RequestRoute::Broker, SET, "/a"), Some(ErrorCode::InvalidRequest), "this is not broker 9");
+        assert_eq!(verdict(RequestRoute::OtherBroker, SET, "/a"), None);
+        assert_eq!(verdict(RequestRoute::Controller(&image), SET, "/a"), Some(ErrorCode::InvalidConfig));
         let mut delta = MetadataDelta::new(Arc::new(image));
         let cordoned = ConfigRecord {
             resource_type: 4,
@@ -419,8 +419,8 @@ mod tests {
         };
         delta.replay(&cordoned.into()).expect("a valid record");
         image = delta.apply(Provenance::default());
-        assert_eq!(verdict(Via::Controller(&image), SET, "/b"), None);
-        assert_eq!(verdict(Via::Controller(&image), SUBTRACT, "/c"), None);
-        assert_eq!(verdict(Via::Controller(&image), APPEND, "/c"), Some(ErrorCode::InvalidConfig));
+        assert_eq!(verdict(RequestRoute::Controller(&image), SET, "/b"), None);
+        assert_eq!(verdict(RequestRoute::Controller(&image), SUBTRACT, "/c"), None);
+        assert_eq!(verdict(RequestRoute::Controller(&image), APPEND, "/c"), Some(ErrorCode::InvalidConfig));
     }
 }

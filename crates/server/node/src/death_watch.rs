@@ -33,8 +33,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait before the second attempt after a refused connection.
 const SECOND_ATTEMPT: Duration = Duration::from_millis(10);
 /// How many live brokers are probed to rule out a network fault, and the timeout of each probe.
-const WITNESSES: usize = 3;
-const WITNESS_TIMEOUT: Duration = Duration::from_millis(100);
+const REFERENCE_BROKERS: usize = 3;
+const REFERENCE_TIMEOUT: Duration = Duration::from_millis(100);
 /// The initial probe backoff. It doubles up to separate limits for suspect and unreachable brokers.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_SUSPECT_PAUSE: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ enum Listener {
 type Process = (i32, i64);
 
 /// The monitoring state of one broker process.
-struct Watched {
+struct WatchedBroker {
     /// The listener that has accepted a connection; `None` while the broker is not watched.
     address: Option<Address>,
     is_probed: bool,
@@ -64,14 +64,14 @@ struct Watched {
     has_warned: bool,
 }
 
-impl Watched {
+impl WatchedBroker {
     fn hurry(&mut self) {
         (self.next_probe, self.pause) = (Instant::now(), FIRST_PAUSE);
     }
 }
 
 /// The result of a probe.
-enum Probed {
+enum ProbeResult {
     /// The listener of a broker that was not watched yet, if one accepts.
     Reached(Option<Address>),
     /// A suspected broker was probed, and its session was ended if its process is dead.
@@ -83,8 +83,8 @@ struct Watch {
     leader: QuorumLeader,
     /// The last other node that led the quorum.
     predecessor: Option<QuorumLeader>,
-    brokers: BTreeMap<Process, Watched>,
-    probes: JoinSet<(Process, Probed)>,
+    brokers: BTreeMap<Process, WatchedBroker>,
+    probes: JoinSet<(Process, ProbeResult)>,
 }
 
 /// Watches the other brokers of the cluster until the node stops.
@@ -110,7 +110,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             biased;
             _ = shutdown.wait_for(is_stopping) => return,
             () = node.heartbeat_connections.ended() => {
-                watch.brokers.values_mut().filter(|watched| watched.address.is_some()).for_each(Watched::hurry);
+                watch.brokers.values_mut().filter(|watched| watched.address.is_some()).for_each(WatchedBroker::hurry);
             }
             Ok(()) = leader.changed() => {}
             Some(Ok((process, probed))) = watch.probes.join_next() => watch.note(process, probed),
@@ -147,7 +147,7 @@ impl Watch {
     fn follow_brokers(&mut self, image: &MetadataImage) {
         self.brokers.retain(|&(id, epoch), _| image.cluster.broker(id).is_some_and(|broker| broker.epoch == epoch && !broker.fenced));
         for broker in image.cluster.brokers.values().filter(|broker| broker.id != self.node.node_id() && !broker.fenced) {
-            let new = || Watched { address: None, is_probed: false, next_probe: Instant::now(), pause: FIRST_PAUSE, has_warned: false };
+            let new = || WatchedBroker { address: None, is_probed: false, next_probe: Instant::now(), pause: FIRST_PAUSE, has_warned: false };
             self.brokers.entry((broker.id, broker.epoch)).or_insert_with(new);
         }
     }
@@ -171,29 +171,29 @@ impl Watch {
             begun.insert(process);
             let Some(address) = watched.address.clone() else {
                 let addresses = image.cluster.broker(id).map(|broker| addresses(&self.node, broker)).unwrap_or_default();
-                self.probes.spawn(async move { (process, Probed::Reached(first_accepting(addresses).await)) });
+                self.probes.spawn(async move { (process, ProbeResult::Reached(first_accepting(addresses).await)) });
                 continue;
             };
             let ports = [address].into_iter().chain(predecessor(id).filter(|_| !connections.is_lost(id))).collect();
             let living = self.brokers.iter().filter(|((id, _), _)| connections.has(*id));
-            let witnesses = living.filter_map(|(&(id, _), watched)| Some((id, watched.address.clone()?))).take(WITNESSES).collect();
+            let references = living.filter_map(|(&(id, _), watched)| Some((id, watched.address.clone()?))).take(REFERENCE_BROKERS).collect();
             let node = Arc::clone(&self.node);
-            self.probes.spawn(async move { (process, Probed::Examined { has_ended: examine(&node, process, ports, witnesses).await }) });
+            self.probes.spawn(async move { (process, ProbeResult::Examined { has_ended: examine(&node, process, ports, references).await }) });
         }
         self.brokers.iter_mut().filter(|(process, _)| begun.contains(process)).for_each(|(_, watched)| watched.is_probed = true);
         next
     }
 
-    fn note(&mut self, process: Process, probed: Probed) {
+    fn note(&mut self, process: Process, probed: ProbeResult) {
         let Some(watched) = self.brokers.get_mut(&process) else { return };
         let (id, _) = process;
         watched.is_probed = false;
         watched.next_probe = Instant::now() + watched.pause;
         match probed {
             // The broker is fenced soon. Stop monitoring it until its listener accepts again.
-            Probed::Examined { has_ended: true } => watched.address = None,
-            Probed::Examined { has_ended: false } => watched.pause = (2 * watched.pause).min(LONGEST_SUSPECT_PAUSE),
-            Probed::Reached(None) => {
+            ProbeResult::Examined { has_ended: true } => watched.address = None,
+            ProbeResult::Examined { has_ended: false } => watched.pause = (2 * watched.pause).min(LONGEST_SUSPECT_PAUSE),
+            ProbeResult::Reached(None) => {
                 watched.pause = (2 * watched.pause).min(LONGEST_UNREACHED_PAUSE);
                 if watched.pause >= WARNING_PAUSE && !std::mem::replace(&mut watched.has_warned, true) {
                     warn!(
@@ -202,7 +202,7 @@ impl Watch {
                     );
                 }
             }
-            Probed::Reached(address) => {
+            ProbeResult::Reached(address) => {
                 watched.address = address;
                 watched.hurry();
                 if std::mem::take(&mut watched.has_warned) {
@@ -234,17 +234,17 @@ async fn first_accepting(addresses: Vec<Address>) -> Option<Address> {
 
 /// Ends a suspected broker's session if all its `ports` refuse connections while the live reference
 /// brokers do not. Returns whether it did.
-async fn examine(node: &Node, (broker_id, broker_epoch): Process, ports: Vec<Address>, witnesses: Vec<(i32, Address)>) -> bool {
+async fn examine(node: &Node, (broker_id, broker_epoch): Process, ports: Vec<Address>, references: Vec<(i32, Address)>) -> bool {
     for address in &ports {
         if listener(address).await != Listener::Refuses {
             return false;
         }
     }
     let mut is_network = false;
-    for (id, address) in &witnesses {
+    for (id, address) in &references {
         // A reference broker may have died together with the suspected one.
         if node.heartbeat_connections.has(*id) {
-            is_network = connect(address, WITNESS_TIMEOUT).await == Listener::Refuses;
+            is_network = connect(address, REFERENCE_TIMEOUT).await == Listener::Refuses;
             if !is_network {
                 break;
             }

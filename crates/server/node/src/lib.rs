@@ -32,7 +32,7 @@ pub mod internal {
     use std::ffi::OsString;
     use std::process::ExitCode;
 
-    pub use ottla_service::companion::{Companion, child};
+    pub use ottla_service::colocated::{ColocatedService, child};
 
     use crate::node::serve;
     use crate::node::serve::ReadTopics;
@@ -40,7 +40,7 @@ pub mod internal {
 
     /// The interfaces through which the executable supplies schema validation to a node.
     pub mod schema_validation {
-        pub use ottla_control_plane::schema_validation::validator::{Attempt, OpenValidator, TopicValidator, Validator, Verdict};
+        pub use ottla_control_plane::schema_validation::validator::{Attempt, OpenValidator, TopicValidator, Validator, SchemaCheck};
         pub use ottla_controller::schema_validation::{Rule, Rules, Strategy};
     }
 
@@ -50,17 +50,17 @@ pub mod internal {
     }
 
     /// As [`serve::command`], with `--with` for these services.
-    pub fn serve_command(companions: &[Companion]) -> clap::Command {
-        serve::command_with(companions)
+    pub fn serve_command(services: &[ColocatedService]) -> clap::Command {
+        serve::command_with(services)
     }
 
     /// As [`serve::main`], plus `--with` services, schema validation and topics files.
     pub fn serve_main(
         args: Vec<OsString>,
-        companions: &[Companion],
+        services: &[ColocatedService],
         open_validator: schema_validation::OpenValidator,
         read_topics: ReadTopics,
     ) -> ExitCode {
-        serve::main_with(args, companions, open_validator, read_topics)
+        serve::main_with(args, services, open_validator, read_topics)
     }
 }

@@ -33,10 +33,10 @@ pub struct AppendQueue {
 impl AppendQueue {
     /// Creates a queue that lets as many heavy appends run at once as there are processors.
     pub fn new(clock: Arc<dyn Clock>) -> AppendQueue {
-        AppendQueue::with_turns(clock, std::thread::available_parallelism().map_or(1, usize::from))
+        AppendQueue::with_permits(clock, std::thread::available_parallelism().map_or(1, usize::from))
     }
 
-    fn with_turns(clock: Arc<dyn Clock>, turns: usize) -> AppendQueue {
+    fn with_permits(clock: Arc<dyn Clock>, turns: usize) -> AppendQueue {
         AppendQueue { clock, heavy: Semaphore::new(turns), inflaters: Inflaters::default(), trusts_compressed_batches: false }
     }
 
@@ -128,9 +128,9 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-    async fn heavy_appends_take_turns() {
+    async fn concurrent_heavy_appends_are_limited() {
         const TURNS: usize = 2;
-        let queue = Arc::new(AppendQueue::with_turns(SystemClock::shared(), TURNS));
+        let queue = Arc::new(AppendQueue::with_permits(SystemClock::shared(), TURNS));
         let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let appends = (0..20).map(|number| {
             let (queue, running, most) = (Arc::clone(&queue), Arc::clone(&running), Arc::clone(&most));

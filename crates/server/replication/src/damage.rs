@@ -6,25 +6,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_log::internal::Stall;
 use ottla_log::internal::damage::report::{DamageReport, DamagedRange};
-use ottla_log::internal::damage::{Discoveries, discoveries};
+use ottla_log::internal::damage::{DamageStats, discoveries};
 use ottla_log::storage::log_dirs::LogDirs;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 
 /// How long repaired corruption is still reported, because it hints at a failing disk.
-const WORTH_TELLING_MS: i64 = 24 * 3_600_000;
+const REPORT_REPAIRED_FOR_MS: i64 = 24 * 3_600_000;
 
 /// The repair status of one corrupt log.
 #[derive(Default)]
-struct Case {
+struct RepairStatus {
     advice: Option<String>,
     is_lost: bool,
 }
 
 #[derive(Default)]
 pub struct Repairs {
-    cases: Mutex<BTreeMap<TopicPartition, Case>>,
+    cases: Mutex<BTreeMap<TopicPartition, RepairStatus>>,
     pub repaired: AtomicU64,
     pub scrubbed_bytes: AtomicU64,
     /// Counts the requests for a scrub.
@@ -82,8 +82,8 @@ impl Repairs {
         let stalled = log_dirs.healths().into_iter().filter(|(_, health)| health.is_stalled());
         let stalled = stalled.map(|(path, _)| std::path::absolute(&path).unwrap_or(path).display().to_string()).collect();
         let discoveries = discoveries();
-        let Discoveries { count: found, latest } = &*discoveries.borrow();
-        let latest = latest.as_ref().filter(|(at_ms, _)| now_ms - at_ms < WORTH_TELLING_MS).map(|(_, text)| text.clone());
+        let DamageStats { count: found, latest } = &*discoveries.borrow();
+        let latest = latest.as_ref().filter(|(at_ms, _)| now_ms - at_ms < REPORT_REPAIRED_FOR_MS).map(|(_, text)| text.clone());
         DamageReport { damaged, found: *found, latest, repaired, stalled, scrubs_requested, scrubs_answered, scrubbed_bytes }
     }
 }

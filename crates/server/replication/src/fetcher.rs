@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use ottla_client::conn::Connection;
 use ottla_client::nodes::{NodeConnections, Purpose};
-use ottla_client::troubles::Troubles;
+use ottla_client::outage_log::OutageLog;
 use ottla_log::internal::Task;
 use ottla_log::metadata::image::BrokerRegistration;
 use ottla_log::storage::dir_health::DirHealth;
@@ -35,7 +35,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tracing::{debug, info};
 
-use super::copies::{Copies, Unsettled};
+use super::fetch_states::{FetchStates, FollowUps};
 use super::follower::{EpochEnd, backoff_ms};
 use super::host::Host;
 use super::leader_session::{HURRY_EPOCH, PartitionKey};
@@ -46,13 +46,13 @@ use super::tier_rebuild::{Cause, Leader, Rebuilder};
 /// After working this long, a fetcher yields to other tasks.
 const LONG_WORK_MS: u64 = 2;
 /// The maximum number of logs that are truncated concurrently.
-const TRUNCATIONS_AT_ONCE: usize = 32;
+const MAX_CONCURRENT_TRUNCATIONS: usize = 32;
 /// The maximum number of a fetcher's connections that wait for abandoned requests.
-const MAX_LANES: u32 = 8;
+const MAX_CONNECTIONS: u32 = 8;
 /// How long a new partition waits for an in-flight fetch that is not a long poll.
 const PROMPT_RESPONSE_MS: u64 = 500;
 /// The number of replicas outside the ISR that one request adds to a session.
-const JOINING_AT_ONCE: usize = 250;
+const MAX_JOINS_PER_FETCH: usize = 250;
 
 /// The configs of fetchers; each field is named after its config.
 #[derive(Debug, Clone)]
@@ -201,7 +201,7 @@ impl Fetchers {
         let mut changed: Vec<(FetcherKey, PartitionKey, Change)> = Vec::new();
         for partition in partitions {
             let key = (partition.topic_id(), partition.topic_partition().partition);
-            let leader = partition.leader_to_follow().filter(|_| is_worth_copying(partition, broker_id, is_stopping));
+            let leader = partition.leader_to_follow().filter(|_| should_replicate(partition, broker_id, is_stopping));
             let known = state.assigned.get(&key).copied();
             // Two fetchers in one leader epoch could both change the log.
             if known.map(|((leader, ..), epoch)| (leader, epoch)) == leader {
@@ -263,7 +263,7 @@ impl Fetchers {
 
 /// Returns false for an out-of-sync replica during controlled shutdown: it cannot join the ISR, and
 /// would cost the leader a read per fetch. Source: `ReplicaManager.applyLocalFollowersDelta`.
-fn is_worth_copying(partition: &Partition, broker_id: i32, is_stopping: bool) -> bool {
+fn should_replicate(partition: &Partition, broker_id: i32, is_stopping: bool) -> bool {
     !is_stopping || partition.registration().isr.contains(&broker_id)
 }
 
@@ -274,19 +274,19 @@ struct Fetcher {
     disk: u32,
     context: Arc<Context>,
     inbox: Arc<Inbox>,
-    copies: Copies,
+    copies: FetchStates,
     backlog: Backlog,
     /// The connection of the last fetch, and the leader's registration when it was opened.
     lane: Option<(Connection, Arc<BrokerRegistration>)>,
     /// The number of requests in a row that failed as a whole.
     failures: u32,
     /// Set while fetches from the leader keep failing.
-    troubles: Option<Troubles>,
+    troubles: Option<OutageLog>,
 }
 
 impl Fetcher {
     fn new((leader, number, disk): FetcherKey, context: Arc<Context>, inbox: Arc<Inbox>) -> Fetcher {
-        let copies = Copies::new(leader, Arc::clone(&context.host), context.config.replica_fetch_backoff_ms);
+        let copies = FetchStates::new(leader, Arc::clone(&context.host), context.config.replica_fetch_backoff_ms);
         Fetcher { leader, number, disk, context, inbox, copies, backlog: Backlog::default(), lane: None, failures: 0, troubles: None }
     }
 
@@ -307,7 +307,7 @@ impl Fetcher {
             let response = tokio::select! {
                 biased;
                 response = self.fetch(&mut lane, &request) => response,
-                () = self.out_of_patience(&request) => {
+                () = self.until_abandoned(&request) => {
                     self.copies.session.begin_again();
                     continue;
                 }
@@ -322,11 +322,11 @@ impl Fetcher {
 
     /// Resolves when `request` should be abandoned because a newly assigned partition has waited
     /// too long. Apache Kafka and older ottla leaders cannot be asked to respond early.
-    async fn out_of_patience(&self, request: &FetchRequest) {
+    async fn until_abandoned(&self, request: &FetchRequest) {
         self.inbox.more().await;
         if request.max_wait_ms == 0 {
             tokio::time::sleep(Duration::from_millis(PROMPT_RESPONSE_MS)).await;
-        } else if let Some(patience_ms) = self.copies.session.patience_ms() {
+        } else if let Some(hurry_timeout_ms) = self.copies.session.hurry_timeout_ms() {
             let hurried = Box::pin(async {
                 let replica_state = request.replica_state.clone();
                 let hurry =
@@ -335,7 +335,7 @@ impl Fetcher {
                 let _ = self.send(&hurry).await;
                 std::future::pending::<()>().await;
             });
-            let _ = tokio::time::timeout(Duration::from_millis(patience_ms), hurried).await;
+            let _ = tokio::time::timeout(Duration::from_millis(hurry_timeout_ms), hurried).await;
         }
     }
 
@@ -345,7 +345,7 @@ impl Fetcher {
             return;
         }
         // Without a session, each further request would name all partitions again.
-        let limit = if self.copies.session.is_denied() { usize::MAX } else { JOINING_AT_ONCE };
+        let limit = if self.copies.session.is_denied() { usize::MAX } else { MAX_JOINS_PER_FETCH };
         for (key, change) in self.backlog.admit(changes, self.context.host.broker_id, limit) {
             match change {
                 Change::Follow(partition, leader_epoch) => self.copies.follow(key, partition, leader_epoch),
@@ -405,9 +405,9 @@ impl Fetcher {
         let fetchers = self.context.config.num_replica_fetchers.max(1);
         let mut lane = 0;
         loop {
-            let connection = self.context.connection(self.leader, self.number + (self.disk * MAX_LANES + lane) * fetchers).await?;
+            let connection = self.context.connection(self.leader, self.number + (self.disk * MAX_CONNECTIONS + lane) * fetchers).await?;
             lane += 1;
-            if connection.in_flight() == 0 || lane == MAX_LANES {
+            if connection.in_flight() == 0 || lane == MAX_CONNECTIONS {
                 return Ok(connection);
             }
         }
@@ -454,7 +454,7 @@ impl Fetcher {
         self.copies.session.confirm(response.session_id);
         let clock = Arc::clone(&self.context.host.clock);
         let mut begun_ms = clock.monotonic_ms();
-        let mut unsettled = Unsettled::default();
+        let mut unsettled = FollowUps::default();
         for topic in response.responses {
             for data in topic.partitions {
                 self.copies.take((topic.topic_id, data.partition_index), &data, &mut unsettled);
@@ -467,7 +467,7 @@ impl Fetcher {
         for (key, cause) in unsettled.tiered {
             self.rebuild(key, cause);
         }
-        for some in unsettled.diverging.chunks(TRUNCATIONS_AT_ONCE) {
+        for some in unsettled.diverging.chunks(MAX_CONCURRENT_TRUNCATIONS) {
             self.truncate(some).await;
         }
         if !unsettled.out_of_range.is_empty() {
@@ -586,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn only_replicas_outside_the_isr_wait_for_their_turn() {
+    fn only_out_of_sync_replicas_are_queued_in_the_backlog() {
         let mut backlog = Backlog::default();
         let mut followed = |changes: Vec<(i32, Change)>| -> Vec<(i32, i32)> {
             let changes = changes.into_iter().map(|(index, change)| ((TOPIC, index), change)).collect();
@@ -607,8 +607,8 @@ mod tests {
 
     #[test]
     fn a_stopping_broker_copies_while_it_is_in_the_isr() {
-        assert!(is_worth_copying(&replica(0, &[1, 2]), 1, true));
-        assert!(!is_worth_copying(&replica(0, &[2]), 1, true));
-        assert!(is_worth_copying(&replica(0, &[2]), 1, false));
+        assert!(should_replicate(&replica(0, &[1, 2]), 1, true));
+        assert!(!should_replicate(&replica(0, &[2]), 1, true));
+        assert!(should_replicate(&replica(0, &[2]), 1, false));
     }
 }

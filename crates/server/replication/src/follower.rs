@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_cut_where_the_common_epoch_ends_first() {
+    fn a_log_is_truncated_to_the_earlier_end_of_the_common_epoch() {
         assert_eq!(truncation_offset(end(3, 10), Some(end(3, 15)), 20), 10);
         assert_eq!(truncation_offset(end(3, 15), Some(end(3, 10)), 20), 10);
         // The follower lacks epoch 3, so everything after epoch 2 is truncated.
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_out_of_range_goes_where_the_leader_has_records() {
+    fn an_out_of_range_follower_resets_into_the_leaders_range() {
         assert_eq!(restart(100, 0, 50), Restart::TruncateTo(50));
         assert_eq!(restart(100, 150, 200), Restart::StartAt(150));
         assert_eq!(restart(100, 100, 200), Restart::Continue);

@@ -70,7 +70,7 @@ impl Host {
     }
 
     /// Defers a partition's work until its disk responds or has failed.
-    pub(super) fn put_off(&self, topic_partition: &TopicPartition) {
+    pub(super) fn defer_partition(&self, topic_partition: &TopicPartition) {
         self.behind().insert(topic_partition.clone());
     }
 

@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::{AlterPartitionRequest, AlterPartitionRespon
 use tokio::time::MissedTickBehavior;
 use tracing::{debug, warn};
 
-use super::detour::{self, Work};
+use super::stall_bypass::{self, Work};
 use super::host::Host;
 use super::leader::IsrChange;
 use super::partition::{AcceptedIsr, Partition};
@@ -96,7 +96,7 @@ fn for_each<A: Send + Sync + 'static, T: Send + 'static>(
     partitions: impl Iterator<Item = (Arc<Partition>, A)>,
     work: fn(&Arc<Partition>, &A) -> Option<T>,
 ) -> Vec<T> {
-    detour::run_all(OnPartition { host: Arc::clone(host), work }, partitions.collect()).into_iter().flatten().collect()
+    stall_bypass::run_all(OnPartition { host: Arc::clone(host), work }, partitions.collect()).into_iter().flatten().collect()
 }
 
 struct OnPartition<A, T> {
@@ -110,14 +110,14 @@ impl<A: Send + Sync + 'static, T: Send + 'static> Work for OnPartition<A, T> {
 
     fn run(&self, (partition, argument): &Self::Item) -> Option<T> {
         if partition.is_stalled() {
-            self.host.put_off(partition.topic_partition());
+            self.host.defer_partition(partition.topic_partition());
             return None;
         }
         (self.work)(partition, argument)
     }
 
-    fn end_late(&self, (partition, _): &Self::Item) {
-        self.host.put_off(partition.topic_partition());
+    fn finish_abandoned(&self, (partition, _): &Self::Item) {
+        self.host.defer_partition(partition.topic_partition());
     }
 }
 

@@ -7,14 +7,14 @@
 //! - A replica joins the ISR only if it has all records below the high watermark and everything
 //!   from before the leader epoch.
 
-mod resting;
+mod idle_followers;
 
 use std::sync::Arc;
 
 use ottla_log::metadata::image::{ClusterImage, PartitionRegistration};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::waiters::news::Watch;
+use super::waiters::dirty_partitions::Watch;
 
 /// A snapshot of the inputs to the leader's ISR and high watermark decisions.
 #[derive(Clone, Copy)]

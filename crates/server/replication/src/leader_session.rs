@@ -35,20 +35,20 @@ pub struct LeaderSession {
     /// The epoch of the next request.
     epoch: i32,
     is_denied: bool,
-    wanted: BTreeMap<PartitionKey, Wanted>,
+    wanted: BTreeMap<PartitionKey, FetchTarget>,
     /// The partitions whose position has not been sent to the leader yet.
-    untold: BTreeSet<PartitionKey>,
+    unsent: BTreeSet<PartitionKey>,
     /// The partitions that the leader must forget.
     forgotten: BTreeSet<PartitionKey>,
     /// The order in which partitions enter the leader's session. A partition that is forgotten for a
     /// while, as by a throttle, keeps its place.
     pub(crate) order: FetchOrder<PartitionKey>,
-    /// Some of `untold` are new to the leader's session, which adds them in the request's order.
+    /// Some of `unsent` are new to the leader's session, which adds them in the request's order.
     has_new: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Wanted {
+struct FetchTarget {
     leader_epoch: i32,
     position: Position,
 }
@@ -56,14 +56,14 @@ struct Wanted {
 impl LeaderSession {
     /// Fetches a partition from this position on.
     pub fn want(&mut self, key: PartitionKey, leader_epoch: i32, position: Position) {
-        let wanted = Wanted { leader_epoch, position };
+        let wanted = FetchTarget { leader_epoch, position };
         let known = self.wanted.insert(key, wanted);
         if known.is_none() {
             self.order.join(&key);
             self.has_new = true;
         }
         if known != Some(wanted) {
-            self.untold.insert(key);
+            self.unsent.insert(key);
         }
         self.forgotten.remove(&key);
     }
@@ -71,7 +71,7 @@ impl LeaderSession {
     pub fn forget(&mut self, key: PartitionKey) {
         if self.wanted.remove(&key).is_some() {
             // The leader may know an earlier position. If it knows none, it ignores this.
-            self.untold.remove(&key);
+            self.unsent.remove(&key);
             self.forgotten.insert(key);
         }
     }
@@ -93,7 +93,7 @@ impl LeaderSession {
 
     /// Returns how long to wait after requesting an early response, which grows with the cost of a
     /// new session. Returns `None` if there is no large session to keep.
-    pub(crate) fn patience_ms(&self) -> Option<u64> {
+    pub(crate) fn hurry_timeout_ms(&self) -> Option<u64> {
         (self.epoch != INITIAL_EPOCH && self.wanted.len() > SMALL_SESSION).then_some(20 + self.wanted.len() as u64 / 100)
     }
 
@@ -104,7 +104,7 @@ impl LeaderSession {
     /// Sets the fields of a request that say what to fetch.
     pub fn fill(&self, request: &mut FetchRequest, partition_max_bytes: i32) {
         (request.session_id, request.session_epoch) = (self.id, self.epoch);
-        let mut add = |&(topic_id, partition): &PartitionKey, wanted: &Wanted| {
+        let mut add = |&(topic_id, partition): &PartitionKey, wanted: &FetchTarget| {
             if request.topics.last().is_none_or(|topic| topic.topic_id != topic_id) {
                 request.topics.push(FetchTopic { topic_id, ..Default::default() });
             }
@@ -120,13 +120,13 @@ impl LeaderSession {
             });
         };
         let is_full = self.epoch == INITIAL_EPOCH;
-        let untold = self.untold.iter().filter_map(|key| self.wanted.get_key_value(key));
+        let unsent = self.unsent.iter().filter_map(|key| self.wanted.get_key_value(key));
         if is_full || self.has_new {
-            let mut named: Vec<_> = if is_full { self.wanted.iter().collect() } else { untold.collect() };
+            let mut named: Vec<_> = if is_full { self.wanted.iter().collect() } else { unsent.collect() };
             self.order.sort(&mut named, |(key, _)| key);
             named.into_iter().for_each(|(key, wanted)| add(key, wanted));
         } else {
-            untold.for_each(|(key, wanted)| add(key, wanted));
+            unsent.for_each(|(key, wanted)| add(key, wanted));
         }
         if is_full {
             return;
@@ -141,7 +141,7 @@ impl LeaderSession {
 
     /// Notes that the leader has responded to the last request, in a session with this id.
     pub fn confirm(&mut self, session_id: i32) {
-        self.untold.clear();
+        self.unsent.clear();
         self.has_new = false;
         self.forgotten.clear();
         self.epoch = match session_id {
@@ -171,9 +171,9 @@ mod tests {
     }
 
     /// A session, the offsets asked for and the forgotten partitions.
-    type Asked = ((i32, i32), Vec<(i32, i64)>, Vec<i32>);
+    type RequestSummary = ((i32, i32), Vec<(i32, i64)>, Vec<i32>);
 
-    fn request(session: &LeaderSession) -> Asked {
+    fn request(session: &LeaderSession) -> RequestSummary {
         let mut request = FetchRequest::default();
         session.fill(&mut request, 100);
         let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn only_news_is_sent_in_a_session() {
+    fn only_changed_partitions_are_sent_in_a_session() {
         let mut session = LeaderSession::default();
         session.want((TOPIC, 0), 1, at(5));
         session.want((TOPIC, 1), 1, at(6));
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_forgotten_whose_new_position_is_untold() {
+    fn a_partition_with_an_unsent_position_can_be_forgotten() {
         let mut session = LeaderSession::default();
         session.want((TOPIC, 0), 1, at(5));
         session.confirm(77);
@@ -236,9 +236,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_large_session_is_worth_a_wait() {
+    fn only_a_large_session_waits_for_an_early_response() {
         let mut session = LeaderSession::default();
-        let state = |session: &LeaderSession| (session.is_opening(), session.patience_ms());
+        let state = |session: &LeaderSession| (session.is_opening(), session.hurry_timeout_ms());
         session.want((TOPIC, 0), 1, at(5));
         assert_eq!(state(&session), (false, None));
         session.confirm(77);

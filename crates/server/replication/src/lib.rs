@@ -14,10 +14,10 @@
 //! Source: Kafka's `ReplicaManager`, `Partition`.
 
 pub mod append_queue;
-mod copies;
+mod fetch_states;
 pub(crate) mod counters;
 pub(crate) mod damage;
-mod detour;
+mod stall_bypass;
 mod fencing;
 pub mod fetcher;
 pub mod follower;

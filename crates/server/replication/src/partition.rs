@@ -19,14 +19,14 @@
 //! on all in-sync replicas can lose records that were not synced yet. With `flush.messages=1` it
 //! does, because then no replica counts a record before its sync.
 
-mod agreement;
+mod last_copy;
 mod following;
 mod isr;
 mod reads;
 mod stalls;
 mod state_lock;
 #[doc(hidden)]
-pub mod succession;
+pub mod leader_wait;
 mod syncs;
 mod tiering;
 
@@ -49,15 +49,15 @@ use super::host::Host;
 use super::leader::{Followers, Moment};
 use super::replica_log::ReplicaLog;
 use super::waiters::{Registration, Waiter, WaiterSet};
-use agreement::Agreement;
+use last_copy::LastCopyTracker;
 pub use following::FetchedRecords;
 pub use isr::AcceptedIsr;
 pub use reads::{FetchOutcome, FetchParams};
 use state_lock::StateLock;
 use syncs::SyncState;
 #[doc(hidden)]
-pub use tiering::Inheritance;
-use tiering::Standing;
+pub use tiering::RemoteLogState;
+use tiering::TierStatus;
 
 /// Why a partition refused an append.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -110,12 +110,12 @@ pub struct Partition<L = Log> {
     /// Set after each change that can leave a follower or the high watermark behind the log's end.
     may_lag: AtomicBool,
     /// Set while client appends are blocked to reserve the last disk space for uploads.
-    pub(super) spares_disk: AtomicBool,
+    pub(super) reserves_disk: AtomicBool,
     /// 0 for no limit.
     max_decompressed_message_bytes: AtomicU32,
     state: StateLock<State<L>>,
     gaps: Mutex<Gaps>,
-    pub(super) agreement: Agreement,
+    pub(super) agreement: LastCopyTracker,
     #[doc(hidden)]
     pub copy_state: CopyState,
 }
@@ -129,10 +129,10 @@ struct State<L> {
     /// The first epoch of this broker's unbroken leadership; `None` if not leading or offline.
     leading_since: Option<i32>,
     /// When this broker last stopped leading.
-    deposed_ms: Option<u64>,
+    lost_leadership_ms: Option<u64>,
     /// The other replicas of a partition that this broker leads. `None` if there are none.
     followers: Option<Mutex<Followers>>,
-    standing: Standing,
+    tier_status: TierStatus,
 }
 
 impl<L: ReplicaLog> Partition<L> {
@@ -146,9 +146,9 @@ impl<L: ReplicaLog> Partition<L> {
     ) -> Partition<L> {
         // A failure has taken the directory offline.
         let gaps = log.as_ref().filter(|_| registration.replicas.len() > 1).and_then(|log| log.unexplained_gaps().ok());
-        let (disk, agreement) = (log.as_ref().and_then(|log| log.disk()), Agreement::new(registration.leader_epoch));
+        let (disk, agreement) = (log.as_ref().and_then(|log| log.disk()), LastCopyTracker::new(registration.leader_epoch));
         let state =
-            State { log, registration, gone: false, leading_since: None, deposed_ms: None, followers: None, standing: Standing::Unknown };
+            State { log, registration, gone: false, leading_since: None, lost_leadership_ms: None, followers: None, tier_status: TierStatus::Unknown };
         let partition = Partition {
             host: Arc::clone(host),
             topic_partition,
@@ -157,7 +157,7 @@ impl<L: ReplicaLog> Partition<L> {
             follower_waiters: Arc::default(),
             sync_state: SyncState::default(),
             may_lag: AtomicBool::new(true),
-            spares_disk: AtomicBool::new(false),
+            reserves_disk: AtomicBool::new(false),
             max_decompressed_message_bytes: AtomicU32::new(0),
             state: StateLock::new(state, disk),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
@@ -256,7 +256,7 @@ impl<L: ReplicaLog> Partition<L> {
         let appended = appended?;
         if has_followers {
             self.note_lag();
-            self.follower_waiters.wake_in_turn();
+            self.follower_waiters.wake_chained();
         }
         if advanced || !has_followers {
             self.waiters.wake_all();
@@ -449,7 +449,7 @@ impl Partition {
         append: LeaderAppend,
         required_acks: i16,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        if self.spares_disk.load(Ordering::Relaxed) {
+        if self.reserves_disk.load(Ordering::Relaxed) {
             return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
         }
         let limit = self.max_decompressed_message_bytes();
@@ -495,15 +495,15 @@ impl<L: ReplicaLog> State<L> {
     /// Begins, continues or ends the leadership of this broker, as the registration says. `is_new`
     /// is false if the registration has the partition epoch that was known already.
     fn take_role(&mut self, host: &Host, is_new: bool) -> Result<(), StorageError> {
-        self.standing = self.next_standing(host);
+        self.tier_status = self.next_tier_status(host);
         let registration = &self.registration;
-        let leads = registration.leader == host.broker_id && host.is_registered() && self.standing != Standing::AwaitsStore;
+        let leads = registration.leader == host.broker_id && host.is_registered() && self.tier_status != TierStatus::AwaitsStore;
         let Some(log) = self.log.as_ref().filter(|_| leads) else {
             if self.leading_since.take().is_some() {
-                self.deposed_ms = Some(host.clock.monotonic_ms());
+                self.lost_leadership_ms = Some(host.clock.monotonic_ms());
             }
             self.followers = None;
-            return self.keep_standing();
+            return self.persist_tier_status();
         };
         log.set_lost_end(false)?;
         let is_new_leader = self.leading_since.is_none();

@@ -18,7 +18,7 @@ pub mod peers;
 mod strays;
 mod switch_off;
 mod tiers;
-mod upload_room;
+mod disk_reserve;
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
@@ -29,7 +29,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use ottla_wire::internal::sync::{Mutex, RwLock};
 use tracing::{debug, error, info, warn};
 
-use self::changes::{Arrears, Change};
+use self::changes::{Backlog, Change};
 #[doc(hidden)]
 pub use self::tiers::TierConfigs;
 use ottla_log::metadata::delta::MetadataDelta;
@@ -82,7 +82,7 @@ pub struct Replicas {
     /// The fetchers that replicate partitions from other leaders.
     fetchers: OnceLock<Fetchers>,
     group_commit: GroupCommit,
-    arrears: Mutex<Arrears>,
+    backlog: Mutex<Backlog>,
     tiers: Tiers,
     strays: strays::Strays,
     /// Set by [`Replicas::shared`].
@@ -115,7 +115,7 @@ impl Replicas {
             changing: Mutex::default(),
             lost: Mutex::default(),
             fetchers: OnceLock::new(),
-            arrears: Mutex::default(),
+            backlog: Mutex::default(),
             tiers: Tiers::default(),
             strays: Default::default(),
             this: Weak::new(),
@@ -150,7 +150,7 @@ impl Replicas {
         if let Some(fetchers) = self.fetchers.get() {
             fetchers.assign(others);
         }
-        stalled.iter().for_each(|partition| self.host.put_off(partition.topic_partition()));
+        stalled.iter().for_each(|partition| self.host.defer_partition(partition.topic_partition()));
     }
 
     /// Registers a partition for group commit. Called whenever it gets a new log.
@@ -229,7 +229,7 @@ impl Replicas {
                 debug!("{name} is offline with its log directory");
                 self.assign_fetchers([&partition]);
                 // A concurrently applied image may have updated the abandoned state, so reapply it.
-                self.host.put_off(name);
+                self.host.defer_partition(name);
                 partitions += 1;
             }
         }
@@ -300,7 +300,7 @@ impl Replicas {
     /// Creates all partitions of this broker, with the logs that are on its disks.
     fn apply_first(&self, image: &MetadataImage) {
         self.renew_log_defaults(image);
-        self.set_strays_aside(image);
+        self.quarantine_strays(image);
         let mut partitions = Vec::new();
         for topic in image.topics.iter() {
             partitions.extend(topic.partitions.iter().filter_map(|(&index, registration)| self.apply(topic, index, registration, image)));
@@ -315,7 +315,7 @@ impl Replicas {
     }
 
     fn apply_delta(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        for (&(topic_id, index), &leader_epoch) in ottla_log::internal::doubtful_elections(delta) {
+        for (&(topic_id, index), &leader_epoch) in ottla_log::internal::maybe_unclean_elections(delta) {
             let hosted = image.topics.topic_by_id(topic_id).and_then(|topic| self.partition(&topic.name, index).ok());
             hosted.iter().for_each(|partition| partition.agreement.doubt(leader_epoch));
         }
@@ -356,12 +356,12 @@ impl Replicas {
     }
 
     /// Reapplies every partition's role after this process gained or lost the broker registration.
-    fn take_roles_again(&self, image: &Arc<MetadataImage>) {
+    fn reapply_roles(&self, image: &Arc<MetadataImage>) {
         if !self.host.is_registered() {
             let id = self.host.broker_id;
             error!("broker {id} was unregistered or is another process now, so this one neither leads nor follows; stop it");
         }
-        self.change_hosted(image, Change::Retake, |_| true);
+        self.change_hosted(image, Change::ReapplyRole, |_| true);
     }
 
     /// Creates or updates one partition, and returns it unless it has no replica here.
@@ -489,7 +489,7 @@ impl Replicas {
         self.tiers.set_refused(key_of(&partition), false);
         self.assign_fetchers([&partition]);
         if let Some(log) = kept {
-            self.set_replaced_aside(&log);
+            self.quarantine_replaced(&log);
         } else if let Err(failure) = self.log_dirs.delete(partition.topic_partition()) {
             error!("the log of {} could not be deleted: {failure}", partition.topic_partition());
         }
@@ -524,7 +524,7 @@ impl Publisher for Replicas {
             }
             self.apply_delta(delta, image);
             if registration_changed {
-                self.take_roles_again(image);
+                self.reapply_roles(image);
             }
         } else if self.host.is_registered() {
             self.apply_first(image);

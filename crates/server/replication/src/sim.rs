@@ -118,7 +118,7 @@ enum Response {
 
 /// What a test breaks on purpose, to see that an invariant notices it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Sabotage {
+enum InjectedBug {
     None,
     /// Followers claim to have one record more than they have.
     FollowersExaggerate,
@@ -142,11 +142,11 @@ struct Sim {
     is_healed: bool,
     /// The number of records still to append after all faults are healed.
     last_appends: u32,
-    sabotage: Sabotage,
+    sabotage: InjectedBug,
 }
 
 impl Sim {
-    fn new(seed: u64, sabotage: Sabotage) -> Sim {
+    fn new(seed: u64, sabotage: InjectedBug) -> Sim {
         let partition = Arc::new(PartitionRegistration {
             replicas: BROKERS.to_vec(),
             directories: vec![Uuid::ZERO; BROKERS.len()],
@@ -298,7 +298,7 @@ impl Sim {
     }
 
     fn fetch(&mut self, id: i32) {
-        let exaggeration = i64::from(self.sabotage == Sabotage::FollowersExaggerate);
+        let exaggeration = i64::from(self.sabotage == InjectedBug::FollowersExaggerate);
         let broker = self.broker(id);
         let (Some(broker_epoch), leader) = (broker.epoch, broker.partition.leader) else { return };
         if broker.is_fetching || leader == id || leader == NO_LEADER {
@@ -347,7 +347,7 @@ impl Sim {
                 self.send(Message::Fetched { to: from, broker_epoch, leader_epoch, position, response });
             }
             Message::Fetched { to, broker_epoch, leader_epoch, position, response } => {
-                let truncates = self.sabotage != Sabotage::FollowersDoNotTruncate;
+                let truncates = self.sabotage != InjectedBug::FollowersDoNotTruncate;
                 let broker = self.broker(to);
                 if broker.epoch != Some(broker_epoch) {
                     return;
@@ -479,7 +479,7 @@ impl Sim {
     }
 
     /// With all faults healed, all replicas have the same records and are in sync.
-    fn it_settles(&mut self) {
+    fn assert_converges(&mut self) {
         self.heal();
         for _ in 0..20_000 {
             self.step();
@@ -578,22 +578,22 @@ impl Broker {
     }
 }
 
-fn play(seed: u64, sabotage: Sabotage) {
+fn play(seed: u64, sabotage: InjectedBug) {
     let mut sim = Sim::new(seed, sabotage);
     for _ in 0..EVENTS {
         sim.step();
     }
-    sim.it_settles();
+    sim.assert_converges();
 }
 
 #[test]
 fn committed_records_survive_random_histories() {
-    histories::play("replication::sim::committed_records_survive_random_histories", HISTORIES, |seed| play(seed, Sabotage::None));
+    histories::play("replication::sim::committed_records_survive_random_histories", HISTORIES, |seed| play(seed, InjectedBug::None));
 }
 
 #[test]
 fn broken_followers_are_noticed() {
-    for sabotage in [Sabotage::FollowersExaggerate, Sabotage::FollowersDoNotTruncate] {
+    for sabotage in [InjectedBug::FollowersExaggerate, InjectedBug::FollowersDoNotTruncate] {
         let is_noticed = (0..100).any(|seed| std::panic::catch_unwind(|| play(seed, sabotage)).is_err());
         assert!(is_noticed, "{sabotage:?}");
     }

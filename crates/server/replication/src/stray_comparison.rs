@@ -13,7 +13,7 @@ use ottla_wire::protocol::batch::{BatchHeader, Batches};
 const PIECE_BYTES: u64 = 1 << 20;
 
 /// A position in a stray log: (segment index, byte position).
-pub(super) type Place = (usize, u64);
+pub(super) type StrayPosition = (usize, u64);
 
 /// Returns the paths of a stray's segments, in their order. It blocks.
 pub(super) fn segments(stray: &Path) -> Result<Vec<PathBuf>, InspectError> {
@@ -22,7 +22,7 @@ pub(super) fn segments(stray: &Path) -> Result<Vec<PathBuf>, InspectError> {
 
 /// Reads one chunk. Returns the headers of its non-empty batches and the next position, or `None`
 /// at the end of the log. Blocks.
-pub(super) fn read_piece(segments: &[PathBuf], (index, from): Place) -> Result<Option<(Vec<BatchHeader>, Place)>, InspectError> {
+pub(super) fn read_piece(segments: &[PathBuf], (index, from): StrayPosition) -> Result<Option<(Vec<BatchHeader>, StrayPosition)>, InspectError> {
     let Some(segment) = segments.get(index) else { return Ok(None) };
     let file = LogFile::open(segment)?;
     let (mut batches, mut headers) = (file.batches(from, u64::MAX), Vec::new());
@@ -58,10 +58,10 @@ pub(super) fn count_same(own: &[BatchHeader], records: &[u8]) -> Result<usize, i
 /// position to resume from, or `None` if one of them has not expired. Blocks.
 pub(super) fn skip_expired(
     segments: &[PathBuf],
-    mut place: Place,
+    mut place: StrayPosition,
     (own_start, start): (i64, i64),
     has_expired: impl Fn(&BatchHeader) -> bool,
-) -> Result<Option<Place>, InspectError> {
+) -> Result<Option<StrayPosition>, InspectError> {
     while let Some((headers, next)) = read_piece(segments, place)? {
         let gone = &headers[..headers.partition_point(|header| header.next_offset() <= start)];
         if !gone.iter().all(|header| header.next_offset() <= own_start || has_expired(header)) {

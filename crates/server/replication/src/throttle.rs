@@ -15,7 +15,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 
 /// The rate window in seconds, as with Kafka's default `replication.quota.window.num`.
-const MEMORY_S: u64 = 11;
+const WINDOW_SECS: u64 = 11;
 const NO_LIMIT: u64 = i64::MAX as u64;
 
 /// The side of replication that a throttle applies to.
@@ -79,7 +79,7 @@ impl Throttle {
             Some((latest, sum)) if *latest == second => *sum += bytes,
             _ => used.push_back((second, bytes)),
         }
-        while used.front().is_some_and(|&(oldest, _)| oldest + MEMORY_S <= second) {
+        while used.front().is_some_and(|&(oldest, _)| oldest + WINDOW_SECS <= second) {
             used.pop_front();
         }
     }
@@ -91,7 +91,7 @@ impl Throttle {
             return false;
         }
         let used = self.used.lock();
-        let recent = used.iter().filter(|&&(second, _)| second + MEMORY_S > now_ms / 1000);
+        let recent = used.iter().filter(|&&(second, _)| second + WINDOW_SECS > now_ms / 1000);
         let (oldest, sum) = recent.fold((u64::MAX, 0), |(oldest, sum), &(second, bytes)| (oldest.min(second), sum + bytes));
         let elapsed_ms = now_ms.saturating_sub(oldest.saturating_mul(1000)).max(1000);
         u128::from(sum) * 1000 > u128::from(limit) * u128::from(elapsed_ms)
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_above_the_limit_is_held_back() {
+    fn only_traffic_above_the_limit_is_throttled() {
         let throttle = Throttle::new(Side::Leader);
         throttle.record(1_000_000, 5_000);
         assert!(!throttle.is_exceeded(5_000), "there is no limit yet");

@@ -17,9 +17,9 @@ use super::partition::Partition;
 use super::peer_offsets::{end_of_epoch, list_offset};
 use super::tier::RemoteTier;
 
-const REBUILDS_AT_ONCE: usize = 32;
+const MAX_CONCURRENT_REBUILDS: usize = 32;
 /// Divides `replica.lag.time.max.ms` into the timeout of an optional skip, to stay in the ISR.
-const SKIP_PARTS: u64 = 6;
+const SKIP_TIMEOUT_DIVISOR: u64 = 6;
 const LIST_PAUSE: Duration = Duration::from_millis(50);
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -38,19 +38,19 @@ pub(crate) type Outcome = Result<bool, String>;
 /// Runs a broker's follower rebuilds with limited concurrency.
 pub(super) struct Rebuilder {
     remote: Arc<dyn RemoteTier>,
-    turns: Semaphore,
+    permits: Semaphore,
     skip_timeout: Duration,
 }
 
 impl Rebuilder {
     pub(super) fn new(remote: Arc<dyn RemoteTier>, max_lag_ms: u64) -> Rebuilder {
-        let skip_timeout = Duration::from_millis(max_lag_ms / SKIP_PARTS).min(REBUILD_TIMEOUT);
-        Rebuilder { remote, turns: Semaphore::new(REBUILDS_AT_ONCE), skip_timeout }
+        let skip_timeout = Duration::from_millis(max_lag_ms / SKIP_TIMEOUT_DIVISOR).min(REBUILD_TIMEOUT);
+        Rebuilder { remote, permits: Semaphore::new(MAX_CONCURRENT_REBUILDS), skip_timeout }
     }
 
     pub(super) async fn rebuild(&self, leader: Leader, cause: Cause) -> Outcome {
         let limit = if cause == Cause::Moved { REBUILD_TIMEOUT } else { self.skip_timeout };
-        let found = tokio::time::timeout(limit, async { (self.turns.acquire().await, self.find_end(&leader, cause).await) });
+        let found = tokio::time::timeout(limit, async { (self.permits.acquire().await, self.find_end(&leader, cause).await) });
         let (_turn, end) = found.await.map_err(|_| format!("the store or its list of segments has not answered within {limit:?}"))?;
         let Some(end) = end? else { return Ok(false) };
         let (_, start) = leader.offset(EARLIEST_TIMESTAMP).await?;

@@ -14,7 +14,7 @@
 //! Invariant: dropping a [`Registration`] removes its waiter completely.
 
 #[doc(hidden)]
-pub mod news;
+pub mod dirty_partitions;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,17 +23,17 @@ use std::sync::{Arc, MutexGuard};
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 
-use news::Watch;
+use dirty_partitions::Watch;
 
 /// One waiting request, shared by all partitions that it waits for.
 #[derive(Debug, Default)]
 pub struct Waiter {
     notify: Notify,
-    turn: Mutex<Turn>,
+    wake_state: Mutex<WakeState>,
 }
 
 #[derive(Debug, Default)]
-enum Turn {
+enum WakeState {
     #[default]
     Awake,
     Asleep,
@@ -48,8 +48,8 @@ struct Sleep<'a>(&'a Waiter);
 
 impl Drop for Sleep<'_> {
     fn drop(&mut self) {
-        let turn = std::mem::take(&mut *self.0.turn());
-        if let Turn::First(later) = turn {
+        let wake_state = std::mem::take(&mut *self.0.wake_state());
+        if let WakeState::First(later) = wake_state {
             later.iter().for_each(|waiter| waiter.wake());
         }
     }
@@ -67,26 +67,26 @@ impl Waiter {
 
     /// Returns once one of the waiter's partitions has changed since the last return.
     pub async fn woken(&self) {
-        *self.turn() = Turn::Asleep;
+        *self.wake_state() = WakeState::Asleep;
         let _sleep = Sleep(self);
         self.notify.notified().await;
     }
 
-    fn turn(&self) -> MutexGuard<'_, Turn> {
-        self.turn.lock()
+    fn wake_state(&self) -> MutexGuard<'_, WakeState> {
+        self.wake_state.lock()
     }
 
     /// Wakes this waiter and stores it in `first` if that is empty. Otherwise `first` will wake it.
     fn wake_after(self: &Arc<Self>, first: &mut Option<Arc<Waiter>>) {
-        match &mut *self.turn() {
+        match &mut *self.wake_state() {
             // A wake-up is already pending.
-            Turn::First(_) | Turn::Later => return,
-            Turn::Awake => return self.wake(),
-            turn if first.is_some() => *turn = Turn::Later,
-            turn => *turn = Turn::First(Vec::new()),
+            WakeState::First(_) | WakeState::Later => return,
+            WakeState::Awake => return self.wake(),
+            wake_state if first.is_some() => *wake_state = WakeState::Later,
+            wake_state => *wake_state = WakeState::First(Vec::new()),
         }
         if let Some(first) = first
-            && let Turn::First(later) = &mut *first.turn()
+            && let WakeState::First(later) = &mut *first.wake_state()
         {
             return later.push(Arc::clone(self));
         }
@@ -156,7 +156,7 @@ impl WaiterSet {
     ///
     /// Tokio runs one woken task next on the same thread, but wakes another thread for a second. That costs
     /// more than a response, and would send it before the rest of a produce request is appended.
-    pub(crate) fn wake_in_turn(&self) {
+    pub(crate) fn wake_chained(&self) {
         let mut first = None;
         self.wake_each(|waiter| waiter.wake_after(&mut first));
     }
@@ -190,7 +190,7 @@ impl Drop for Registration {
 
 #[cfg(test)]
 mod tests {
-    use super::news::News;
+    use super::dirty_partitions::DirtyPartitions;
     use super::*;
 
     #[tokio::test]
@@ -202,14 +202,14 @@ mod tests {
     }
 
     #[test]
-    fn waiters_that_wake_in_turn_all_wake_even_if_the_first_gives_up() {
+    fn chained_waiters_all_wake_even_if_the_first_is_cancelled() {
         for gives_up in [false, true] {
             let (set, waiters) = (Arc::new(WaiterSet::default()), [(); 3].map(|()| Waiter::new()));
             let _registrations = waiters.each_ref().map(|waiter| set.register(waiter));
             let context = &mut std::task::Context::from_waker(std::task::Waker::noop());
             let [mut first, mut second] = [0, 1].map(|at| Box::pin(waiters[at].woken()));
             assert!(first.as_mut().poll(context).is_pending() && second.as_mut().poll(context).is_pending());
-            (0..2).for_each(|_| set.wake_in_turn());
+            (0..2).for_each(|_| set.wake_chained());
             assert!(second.as_mut().poll(context).is_pending(), "it waits for its turn");
             assert!(gives_up || first.as_mut().poll(context).is_ready());
             drop(first);
@@ -220,30 +220,30 @@ mod tests {
 
     #[test]
     fn a_watch_fires_once_even_for_a_change_before_it_was_added() {
-        let (set, news) = (WaiterSet::default(), Arc::new(News::default()));
-        let (early, late, seen) = (news.watch(1), news.watch(2), set.wake_ups());
+        let (set, dirty) = (WaiterSet::default(), Arc::new(DirtyPartitions::default()));
+        let (early, late, seen) = (dirty.watch(1), dirty.watch(2), set.wake_ups());
         set.watch(early.watch(), seen);
-        assert!(news.take().is_empty());
+        assert!(dirty.take().is_empty());
         set.wake_all();
         set.watch(late.watch(), seen);
         set.wake_all();
-        assert_eq!(news.take(), [1, 2]);
+        assert_eq!(dirty.take(), [1, 2]);
     }
 
     #[tokio::test]
-    async fn news_before_the_sleep_is_not_lost() {
-        let (set, news, waiter) = (WaiterSet::default(), Arc::new(News::default()), Waiter::new());
-        let guard = news.watch(0);
+    async fn a_partition_change_before_the_sleep_is_not_lost() {
+        let (set, dirty, waiter) = (WaiterSet::default(), Arc::new(DirtyPartitions::default()), Waiter::new());
+        let guard = dirty.watch(0);
         set.watch(guard.watch(), set.wake_ups());
         set.wake_all();
-        news.send_to(&waiter);
+        dirty.send_to(&waiter);
         waiter.woken().await;
     }
 
     #[test]
     fn ended_watches_do_not_pile_up_in_an_idle_partition() {
-        let (set, news) = (WaiterSet::default(), Arc::new(News::default()));
-        (0..100).for_each(|place| set.watch(news.watch(place).watch(), 0));
+        let (set, dirty) = (WaiterSet::default(), Arc::new(DirtyPartitions::default()));
+        (0..100).for_each(|place| set.watch(dirty.watch(place).watch(), 0));
         assert_eq!(set.lock().watches.len(), 1);
     }
 

@@ -27,12 +27,12 @@ pub fn is_abort_marker(batch: &[u8]) -> bool {
 
 /// What is wrong with the batch at a position of the segment.
 #[derive(Debug)]
-pub(crate) struct Flaw {
+pub(crate) struct InvalidBatch {
     pub(crate) position: u64,
     pub(crate) reason: String,
 }
 
-impl std::fmt::Display for Flaw {
+impl std::fmt::Display for InvalidBatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "at position {} of the segment, {}", self.position, self.reason)
     }
@@ -40,28 +40,28 @@ impl std::fmt::Display for Flaw {
 
 /// A batch boundary in a segment, with the limits that the next batch must satisfy.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Walk {
+pub(crate) struct BatchCursor {
     pub(crate) position: u64,
     pub(crate) next_offset: i64,
     end_offset: i64,
     size: u64,
 }
 
-impl Walk {
-    pub(crate) fn new(segment: &SegmentMetadata, position: u64) -> Walk {
-        Walk { position, next_offset: segment.start_offset, end_offset: segment.end_offset, size: segment.size_bytes }
+impl BatchCursor {
+    pub(crate) fn new(segment: &SegmentMetadata, position: u64) -> BatchCursor {
+        BatchCursor { position, next_offset: segment.start_offset, end_offset: segment.end_offset, size: segment.size_bytes }
     }
 
     pub(crate) fn is_at_end(&self) -> bool {
         self.position >= self.size
     }
 
-    pub(crate) fn flaw(&self, reason: impl Into<String>) -> Flaw {
-        Flaw { position: self.position, reason: reason.into() }
+    pub(crate) fn flaw(&self, reason: impl Into<String>) -> InvalidBatch {
+        InvalidBatch { position: self.position, reason: reason.into() }
     }
 
     /// Parses the next batch header, and checks that it is valid at this position.
-    pub(crate) fn header(&self, bytes: &[u8]) -> Result<BatchHeader, Flaw> {
+    pub(crate) fn header(&self, bytes: &[u8]) -> Result<BatchHeader, InvalidBatch> {
         let header = BatchHeader::parse(bytes).map_err(|_| self.flaw("there is no batch with magic 2"))?;
         let (first, last, size) = (header.base_offset, header.last_offset(), header.size_bytes());
         if size > MAX_BATCH_SIZE || self.position + size as u64 > self.size {
@@ -80,13 +80,13 @@ impl Walk {
         self.next_offset = header.next_offset();
     }
 
-    fn compare_crc(&self, header: &BatchHeader, crc: u32) -> Result<(), Flaw> {
+    fn compare_crc(&self, header: &BatchHeader, crc: u32) -> Result<(), InvalidBatch> {
         if crc == header.crc { Ok(()) } else { Err(self.flaw(format!("the batch with offset {} has a wrong CRC", header.base_offset))) }
     }
 
     /// Checks and passes the batches within `max_bytes` that begin below `upper_offset`. `bytes`
     /// reach one header further, because only the next batch shows that an offset is too high.
-    pub(crate) fn pass_all(mut self, bytes: &[u8], max_bytes: usize, upper_offset: i64) -> Result<Walk, Flaw> {
+    pub(crate) fn pass_all(mut self, bytes: &[u8], max_bytes: usize, upper_offset: i64) -> Result<BatchCursor, InvalidBatch> {
         let mut start = 0;
         while !self.is_at_end() {
             let header = self.header(&bytes[start..])?;
@@ -124,7 +124,7 @@ impl IndexCheck {
 
 /// Checks a whole segment that arrives in pieces of any size, without holding its batches.
 pub(crate) struct Scan {
-    walk: Walk,
+    walk: BatchCursor,
     base_offset: i64,
     /// The current batch's header, and its record if it is a marker.
     head: Vec<u8>,
@@ -144,7 +144,7 @@ pub(crate) struct Scan {
 impl Scan {
     pub(crate) fn new(segment: &SegmentMetadata, offset_index: Bytes, time_index: Bytes, txn_index: Vec<AbortedTxn>) -> Scan {
         Scan {
-            walk: Walk::new(segment, 0),
+            walk: BatchCursor::new(segment, 0),
             base_offset: segment.start_offset,
             head: Vec::new(),
             current: None,
@@ -158,7 +158,7 @@ impl Scan {
         }
     }
 
-    pub(crate) fn feed(&mut self, mut bytes: &[u8]) -> Result<(), Flaw> {
+    pub(crate) fn feed(&mut self, mut bytes: &[u8]) -> Result<(), InvalidBatch> {
         while !bytes.is_empty() {
             let (header, left, crc) = match self.current.take() {
                 Some(current) => current,
@@ -192,14 +192,14 @@ impl Scan {
         Ok(())
     }
 
-    pub(crate) fn finish(&mut self) -> Result<(), Flaw> {
+    pub(crate) fn finish(&mut self) -> Result<(), InvalidBatch> {
         self.index_time();
         if self.walk.is_at_end() { Ok(()) } else { Err(self.walk.flaw("the last batch is truncated")) }
     }
 
     /// Fails if the transaction index lacks an entry, because consumers would then see aborted
     /// records.
-    fn follow_transaction(&mut self, header: &BatchHeader) -> Result<(), Flaw> {
+    fn follow_transaction(&mut self, header: &BatchHeader) -> Result<(), InvalidBatch> {
         if !header.is_control() {
             if header.is_transactional() && header.record_count > 0 {
                 self.open.insert(header.producer_id);

@@ -123,7 +123,7 @@ pub(crate) fn custom_metadata(included: [bool; 3], stored_bytes: u64, prefix: &s
 }
 
 /// Returns the prefix and the path in custom metadata.
-pub(crate) fn custom_place(custom: &Bytes) -> Result<(Option<String>, Option<String>), DecodeError> {
+pub(crate) fn custom_location(custom: &Bytes) -> Result<(Option<String>, Option<String>), DecodeError> {
     let (mut reader, mut prefix, mut path) = (Reader::new(custom.clone()), None, None);
     let count = if custom.is_empty() { 0 } else { reader.uvarint()? };
     for _ in 0..count {

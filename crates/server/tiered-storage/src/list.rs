@@ -26,11 +26,11 @@ struct Entry {
     last_epoch: i32,
     state: SegmentState,
     txn_index_empty: bool,
-    rare: Option<Box<Rare>>,
+    rare: Option<Box<RareFields>>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Rare {
+struct RareFields {
     /// Empty if one epoch has the whole segment.
     epochs: Box<[(i32, i64)]>,
     custom_metadata: Option<Box<[u8]>>,
@@ -49,7 +49,7 @@ impl Entry {
             last_epoch,
             state,
             txn_index_empty: segment.txn_index_empty,
-            rare: (!is_plain).then(|| Box::new(Rare { epochs: segment.leader_epochs[..].into(), custom_metadata: None })),
+            rare: (!is_plain).then(|| Box::new(RareFields { epochs: segment.leader_epochs[..].into(), custom_metadata: None })),
         };
         entry.take_custom_metadata(segment);
         Some(entry)

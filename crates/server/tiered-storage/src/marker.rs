@@ -48,7 +48,7 @@ impl Marker {
 
 /// The result of reading a store's ownership marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum MarkerState {
     Nothing,
     /// The marker is corrupt. Holds the checksum of its bytes.
     Damaged(u32),
@@ -61,12 +61,12 @@ pub fn url(storage: &RemoteStorage) -> String {
 }
 
 /// Returns the marker, and the condition under which [`write()`] replaces only that one.
-pub async fn read(storage: &RemoteStorage) -> Result<(Found, Condition), RemoteError> {
+pub async fn read(storage: &RemoteStorage) -> Result<(MarkerState, Condition), RemoteError> {
     match storage.bucket().get_versioned(&storage.own_key(NAME), MAX_BYTES).await {
         Ok((bytes, version)) => {
-            Ok((Marker::parse(&bytes).map_or_else(|| Found::Damaged(crc32c::crc32c(&bytes)), Found::Marker), Condition::Unchanged(version)))
+            Ok((Marker::parse(&bytes).map_or_else(|| MarkerState::Damaged(crc32c::crc32c(&bytes)), MarkerState::Marker), Condition::Unchanged(version)))
         }
-        Err(error) if error.is_not_found() => Ok((Found::Nothing, Condition::Absent)),
+        Err(error) if error.is_not_found() => Ok((MarkerState::Nothing, Condition::Absent)),
         Err(error) => Err(RemoteError::Unavailable(error.to_string())),
     }
 }
@@ -81,9 +81,9 @@ pub async fn write(storage: &RemoteStorage, marker: &Marker, condition: Conditio
 /// Returns the id of the cluster that has claimed a store.
 pub async fn owner(storage: &RemoteStorage) -> Result<Option<String>, RemoteError> {
     match read(storage).await?.0 {
-        Found::Nothing => Ok(None),
-        Found::Damaged(_) => Err(RemoteError::Damaged { object: url(storage), reason: "it is not a valid marker".to_owned() }),
-        Found::Marker(marker) => Ok(Some(marker.cluster_id)),
+        MarkerState::Nothing => Ok(None),
+        MarkerState::Damaged(_) => Err(RemoteError::Damaged { object: url(storage), reason: "it is not a valid marker".to_owned() }),
+        MarkerState::Marker(marker) => Ok(Some(marker.cluster_id)),
     }
 }
 
@@ -92,7 +92,7 @@ pub async fn hand_over(storage: &RemoteStorage, cluster_id: &str) -> Result<(), 
     let marker = Marker { cluster_id: cluster_id.to_owned(), store_id: Uuid::ZERO, token: Uuid::random(&mut Random::from_entropy()) };
     for _ in 0..10 {
         match read(storage).await? {
-            (Found::Marker(found), _) if found.cluster_id == cluster_id => return Ok(()),
+            (MarkerState::Marker(found), _) if found.cluster_id == cluster_id => return Ok(()),
             (_, condition) => write(storage, &marker, condition).await?,
         }
     }
@@ -101,31 +101,31 @@ pub async fn hand_over(storage: &RemoteStorage, cluster_id: &str) -> Result<(), 
 
 /// A record of `__remote_log_owner`. Keys and values are text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Note {
+pub struct OwnerRecord {
     pub key: String,
     pub value: Option<String>,
 }
 
-impl Note {
+impl OwnerRecord {
     /// Returns the record for a new token. `offset` is the topic's end offset.
-    pub fn token(broker_id: i32, offset: i64, token: Uuid) -> Note {
-        Note { key: format!("token {broker_id}-{}", offset % TOKEN_KEYS), value: Some(token.to_string()) }
+    pub fn token(broker_id: i32, offset: i64, token: Uuid) -> OwnerRecord {
+        OwnerRecord { key: format!("token {broker_id}-{}", offset % TOKEN_KEYS), value: Some(token.to_string()) }
     }
 
     /// Says that a marker with this id exists. The first such note names the cluster's store. Each
     /// has its own key, so that compaction keeps the first.
-    pub fn store(store_id: Uuid, unique: Uuid) -> Note {
-        Note { key: format!("store {unique}"), value: Some(store_id.to_string()) }
+    pub fn store(store_id: Uuid, unique: Uuid) -> OwnerRecord {
+        OwnerRecord { key: format!("store {unique}"), value: Some(store_id.to_string()) }
     }
 
     /// Says where the cluster's brokers run, with one word for each.
-    pub fn places(places: &[String]) -> Note {
-        Note { key: "broker places".to_owned(), value: Some(places.join(" ")) }
+    pub fn places(places: &[String]) -> OwnerRecord {
+        OwnerRecord { key: "broker places".to_owned(), value: Some(places.join(" ")) }
     }
 
     /// Begins the grace time of a deleted topic, or forgets the topic.
-    pub fn deleted(topic_id: Uuid, topic: Option<&DeletedTopic>) -> Note {
-        Note { key: format!("deleted {topic_id}"), value: topic.map(|topic| format!("{} {}", topic.name, topic.deleted_ms)) }
+    pub fn deleted(topic_id: Uuid, topic: Option<&DeletedTopic>) -> OwnerRecord {
+        OwnerRecord { key: format!("deleted {topic_id}"), value: topic.map(|topic| format!("{} {}", topic.name, topic.deleted_ms)) }
     }
 }
 
@@ -137,7 +137,7 @@ pub struct DeletedTopic {
 
 /// The content of `__remote_log_owner`.
 #[derive(Debug, Default)]
-pub struct Notes {
+pub struct OwnerLog {
     tokens: BTreeMap<String, Uuid>,
     last_token: Uuid,
     pub store_id: Option<Uuid>,
@@ -146,7 +146,7 @@ pub struct Notes {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum OwnerStatus {
     Ours,
     /// This cluster may claim the store.
     Free,
@@ -157,9 +157,9 @@ pub enum Verdict {
     },
 }
 
-impl Notes {
+impl OwnerLog {
     /// Applies a record. Unknown ones, which a later release may write, are skipped.
-    pub fn apply(&mut self, note: &Note) {
+    pub fn apply(&mut self, note: &OwnerRecord) {
         let id = note.value.as_ref().and_then(|value| value.parse::<Uuid>().ok());
         match (note.key.split_once(' '), id) {
             (Some(("token", key)), Some(token)) => {
@@ -183,24 +183,24 @@ impl Notes {
     }
 
     /// Returns whether the marker has this cluster's id although the topic records no claim.
-    pub fn lack_own_marker(&self, found: &Found, cluster_id: &str) -> bool {
-        self.store_id.is_none() && matches!(found, Found::Marker(it) if it.cluster_id == cluster_id)
+    pub fn lack_own_marker(&self, found: &MarkerState, cluster_id: &str) -> bool {
+        self.store_id.is_none() && matches!(found, MarkerState::Marker(it) if it.cluster_id == cluster_id)
     }
 
-    pub fn judge(&self, found: &Found, cluster_id: &str) -> Verdict {
+    pub fn judge(&self, found: &MarkerState, cluster_id: &str) -> OwnerStatus {
         const ELSEWHERE: &str = "this broker has another bucket or prefix than its cluster has used";
-        let foreign = |reason: String, code: &dyn ToString| Verdict::Foreign { reason, code: code.to_string() };
+        let foreign = |reason: String, code: &dyn ToString| OwnerStatus::Foreign { reason, code: code.to_string() };
         match found {
-            Found::Nothing if self.store_id.is_none() => Verdict::Free,
-            Found::Nothing => foreign(format!("is missing, so {ELSEWHERE}"), &self.last_token),
-            Found::Damaged(crc) => foreign("is damaged".to_owned(), crc),
-            Found::Marker(it) if it.cluster_id != cluster_id => foreign(format!("belongs to cluster {}", it.cluster_id), &it.token),
-            Found::Marker(it) if it.store_id.is_zero() => Verdict::Free,
-            Found::Marker(it) if !self.tokens.values().any(|token| *token == it.token) => {
+            MarkerState::Nothing if self.store_id.is_none() => OwnerStatus::Free,
+            MarkerState::Nothing => foreign(format!("is missing, so {ELSEWHERE}"), &self.last_token),
+            MarkerState::Damaged(crc) => foreign("is damaged".to_owned(), crc),
+            MarkerState::Marker(it) if it.cluster_id != cluster_id => foreign(format!("belongs to cluster {}", it.cluster_id), &it.token),
+            MarkerState::Marker(it) if it.store_id.is_zero() => OwnerStatus::Free,
+            MarkerState::Marker(it) if !self.tokens.values().any(|token| *token == it.token) => {
                 foreign("belongs to another cluster with the same id, such as a clone or its original".to_owned(), &it.token)
             }
-            Found::Marker(it) if self.store_id.is_some_and(|id| id != it.store_id) => foreign(format!("shows that {ELSEWHERE}"), &it.token),
-            Found::Marker(_) => Verdict::Ours,
+            MarkerState::Marker(it) if self.store_id.is_some_and(|id| id != it.store_id) => foreign(format!("shows that {ELSEWHERE}"), &it.token),
+            MarkerState::Marker(_) => OwnerStatus::Ours,
         }
     }
 }
@@ -215,16 +215,16 @@ mod tests {
 
     #[test]
     fn only_the_cluster_with_the_token_owns_its_first_store() {
-        let (mut notes, id) = (Notes::default(), Uuid::from_u128);
-        assert_eq!(notes.judge(&Found::Nothing, "a"), Verdict::Free);
-        for note in [Note::token(1, 0, id(5)), Note::token(2, 0, id(6)), Note::store(id(1), id(8)), Note::store(id(2), id(9))] {
+        let (mut notes, id) = (OwnerLog::default(), Uuid::from_u128);
+        assert_eq!(notes.judge(&MarkerState::Nothing, "a"), OwnerStatus::Free);
+        for note in [OwnerRecord::token(1, 0, id(5)), OwnerRecord::token(2, 0, id(6)), OwnerRecord::store(id(1), id(8)), OwnerRecord::store(id(2), id(9))] {
             notes.apply(&note);
         }
-        assert_eq!(notes.judge(&Found::Marker(marker("a", 1, 5)), "a"), Verdict::Ours);
-        assert_eq!(notes.judge(&Found::Marker(marker("a", 0, 7)), "a"), Verdict::Free);
-        let others = [marker("b", 1, 5), marker("b", 0, 7), marker("a", 1, 7), marker("a", 2, 6)].map(Found::Marker);
-        for found in others.iter().chain(&[Found::Nothing, Found::Damaged(1)]) {
-            assert!(matches!(notes.judge(found, "a"), Verdict::Foreign { .. }), "{found:?}");
+        assert_eq!(notes.judge(&MarkerState::Marker(marker("a", 1, 5)), "a"), OwnerStatus::Ours);
+        assert_eq!(notes.judge(&MarkerState::Marker(marker("a", 0, 7)), "a"), OwnerStatus::Free);
+        let others = [marker("b", 1, 5), marker("b", 0, 7), marker("a", 1, 7), marker("a", 2, 6)].map(MarkerState::Marker);
+        for found in others.iter().chain(&[MarkerState::Nothing, MarkerState::Damaged(1)]) {
+            assert!(matches!(notes.judge(found, "a"), OwnerStatus::Foreign { .. }), "{found:?}");
         }
     }
 

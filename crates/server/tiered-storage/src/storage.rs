@@ -207,7 +207,7 @@ impl RemoteStorage {
         let (prefix, path) = (&self.0.config.prefix, self.0.layout.path(segment));
         let usual = format!("{prefix}{path}.{suffix}");
         let (Layout::Aiven, Some(custom)) = (self.0.layout, &segment.custom_metadata) else { return Ok(usual) };
-        let place = layout::custom_place(custom).map_err(|_| self.damaged(&usual, "its custom metadata is malformed"))?;
+        let place = layout::custom_location(custom).map_err(|_| self.damaged(&usual, "its custom metadata is malformed"))?;
         Ok(format!("{}{}.{suffix}", place.0.as_ref().unwrap_or(prefix), place.1.unwrap_or(path)))
     }
 

@@ -16,7 +16,7 @@ use ottla_wire::common::uuid::Uuid;
 use tokio::time::{sleep, timeout};
 
 use super::status::QUIET_FAILURES;
-use super::{AT_ONCE, Key, Tiering, text};
+use super::{SEGMENT_BATCH, Key, Tiering, text};
 
 /// The leader of `__remote_log_owner` does the work. The others step in this many intervals later,
 /// because that leader may be Apache Kafka.
@@ -30,11 +30,11 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
                 failures = 0;
                 let pause =
                     next_ms.map(|next_ms| Duration::from_millis(next_ms.saturating_sub(tiering.clock.now_ms()).max(1).unsigned_abs()));
-                let _ = timeout(pause.unwrap_or(Duration::MAX), tiering.tier.news.topics_changed.notified()).await;
+                let _ = timeout(pause.unwrap_or(Duration::MAX), tiering.tier.updates.topics_changed.notified()).await;
             }
             Err(problem) => {
                 if failures > QUIET_FAILURES {
-                    tiering.warnings.tell("the objects of deleted topics cannot be removed", &problem);
+                    tiering.warnings.warn_limited("the objects of deleted topics cannot be removed", &problem);
                 }
                 failures = failures.saturating_add(1);
             }
@@ -83,14 +83,14 @@ async fn round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Result<Option<i
 async fn update_notes(tiering: &Tiering, listed: &BTreeMap<Uuid, (String, Vec<Key>)>) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
     let mut noted = tiering.deleted_topics().await?;
     // A deletion that was just seen replaces its note, which may be from before a restore.
-    let mut doubtful = tiering.tier.news.deleted_topics.lock().clone();
-    doubtful.extend(listed.iter().filter(|(id, _)| !noted.contains_key(*id)).map(|(id, (name, _))| (*id, name.clone())));
-    doubtful.extend(noted.iter().filter(|(id, _)| exists(tiering, **id)).map(|(id, topic)| (*id, topic.name.clone())));
-    if !doubtful.is_empty() {
+    let mut unverified = tiering.tier.updates.deleted_topics.lock().clone();
+    unverified.extend(listed.iter().filter(|(id, _)| !noted.contains_key(*id)).map(|(id, (name, _))| (*id, name.clone())));
+    unverified.extend(noted.iter().filter(|(id, _)| exists(tiering, **id)).map(|(id, topic)| (*id, topic.name.clone())));
+    if !unverified.is_empty() {
         // A topic that this broker's metadata lacks may be new.
         tiering.catch_up_with_controller().await?;
     }
-    for (topic_id, name) in doubtful {
+    for (topic_id, name) in unverified {
         if !exists(tiering, topic_id) {
             let topic = DeletedTopic { name, deleted_ms: tiering.clock.now_ms() };
             tiering.note_deleted(topic_id, Some(&topic)).await?;
@@ -98,7 +98,7 @@ async fn update_notes(tiering: &Tiering, listed: &BTreeMap<Uuid, (String, Vec<Ke
         } else if noted.remove(&topic_id).is_some() {
             tiering.note_deleted(topic_id, None).await?;
         }
-        tiering.tier.news.deleted_topics.lock().remove(&topic_id);
+        tiering.tier.updates.deleted_topics.lock().remove(&topic_id);
     }
     Ok(noted)
 }
@@ -108,10 +108,10 @@ fn exists(tiering: &Tiering, topic_id: Uuid) -> bool {
 }
 
 async fn delete(tiering: &Tiering, topic_id: Uuid, name: &str, partitions: &[Key]) -> Result<(), String> {
-    let is_gone = || !exists(tiering, topic_id) && !tiering.tier.news.deleted_topics.lock().contains_key(&topic_id);
+    let is_gone = || !exists(tiering, topic_id) && !tiering.tier.updates.deleted_topics.lock().contains_key(&topic_id);
     for &key in partitions {
         loop {
-            let oldest: Vec<SegmentMetadata> = tiering.tier.lists.with(key, |list| list.segments().take(AT_ONCE).collect())?;
+            let oldest: Vec<SegmentMetadata> = tiering.tier.lists.with(key, |list| list.segments().take(SEGMENT_BATCH).collect())?;
             if oldest.is_empty() || !is_gone() {
                 break;
             }

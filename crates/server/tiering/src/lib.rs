@@ -10,7 +10,7 @@ mod limits;
 mod lists;
 mod log_starts;
 mod marker_searches;
-mod own_topics;
+mod internal_topics;
 mod ownership;
 mod replica;
 mod status;
@@ -30,9 +30,9 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use self::limits::Limits;
-use self::own_topics::OwnTopics;
-pub use self::ownership::places::incarnation_at;
-use self::ownership::{Ownership, places};
+use self::internal_topics::InternalTopics;
+pub use self::ownership::clone_detection::incarnation_at;
+use self::ownership::{Ownership, clone_detection};
 use self::replica::Replica;
 use self::status::Warnings;
 pub use self::status::{PartitionStatus, Status, TopicCounters};
@@ -44,7 +44,7 @@ use ottla_log::metadata::cache::MetadataCache;
 use ottla_replication::partition::Partition;
 use ottla_replication::replicas::Replicas;
 use ottla_replication::tier::is_tiered;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::tasks::boxed;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
@@ -53,7 +53,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 /// The maximum number of a partition's segments that are deleted, described or checked at once.
-const AT_ONCE: usize = 32;
+const SEGMENT_BATCH: usize = 32;
 
 type Key = (Uuid, i32);
 
@@ -65,7 +65,7 @@ pub struct Tiering {
     controller: ControllerHandle,
     metadata: Arc<MetadataCache>,
     replicas: Arc<Replicas>,
-    metadata_topic: OwnTopics,
+    metadata_topic: InternalTopics,
     ownership: Ownership,
     limits: Limits,
     warnings: Warnings,
@@ -112,8 +112,8 @@ impl Tier {
 impl Tiering {
     pub fn new(tier: Arc<Tier>, parts: TieringParts) -> Arc<Tiering> {
         let tiering = Arc::new(Tiering {
-            metadata_topic: OwnTopics::new(&parts, tier.settings.client.clone()),
-            ownership: Ownership::new(OwnTopics::new(&parts, None), parts.cluster_id),
+            metadata_topic: InternalTopics::new(&parts, tier.settings.client.clone()),
+            ownership: Ownership::new(InternalTopics::new(&parts, None), parts.cluster_id),
             clock: Arc::clone(&parts.replicas.host().clock),
             config: parts.config,
             controller: parts.controller,
@@ -143,12 +143,12 @@ impl Tiering {
         let mut tasks = JoinSet::new();
         tasks.spawn(boxed(lists::follow(Arc::clone(&self))));
         tasks.spawn(boxed(deleted_topics::run(Arc::clone(&self))));
-        tasks.spawn(boxed(places::follow(Arc::clone(&self))));
+        tasks.spawn(boxed(clone_detection::follow(Arc::clone(&self))));
         tasks.spawn(boxed(ownership::renew_while_idle(Arc::clone(&self))));
         let (mut next_round, mut late) = (Instant::now() + self.interval(), BTreeSet::new());
-        self.tier.news.wake_all();
+        self.tier.updates.wake_all();
         loop {
-            let (mut names, wakes_all) = self.tier.news.take();
+            let (mut names, wakes_all) = self.tier.updates.take();
             if wakes_all {
                 self.storage().limit_index_cache(self.setting("remote.log.index.file.cache.total.size.bytes"));
                 names.extend(self.replicas.partitions().iter().map(|partition| partition.topic_partition().clone()));
@@ -158,15 +158,15 @@ impl Tiering {
                 names.append(&mut late);
                 next_round = Instant::now() + self.interval();
             }
-            late.extend(names.into_iter().filter(|name| !self.look_after(name, &mut tasks)));
+            late.extend(names.into_iter().filter(|name| !self.reconcile_task(name, &mut tasks)));
             while tasks.try_join_next().is_some() {}
-            let _ = tokio::time::timeout_at(next_round, self.tier.news.arrived()).await;
+            let _ = tokio::time::timeout_at(next_round, self.tier.updates.arrived()).await;
         }
     }
 
     /// Starts, wakes or ends the task of a replica. Returns false if a slow disk has kept the replica
     /// from following the metadata so far.
-    fn look_after(self: &Arc<Self>, name: &TopicPartition, tasks: &mut JoinSet<()>) -> bool {
+    fn reconcile_task(self: &Arc<Self>, name: &TopicPartition, tasks: &mut JoinSet<()>) -> bool {
         let image = self.replicas.image();
         let hosted = self.replicas.partition(&name.topic, name.partition).ok();
         let assigned = image.topics.partition(&name.topic, name.partition).filter(|it| it.replicas.contains(&self.broker_id()));
@@ -220,8 +220,8 @@ impl Tiering {
     /// Returns how many of the first spans the store has, and what is wrong with the next.
     async fn confirm(&self, spans: &[Span]) -> (usize, Result<(), RemoteError>) {
         let mut found = 0;
-        for some in spans.chunks(AT_ONCE) {
-            for result in side_by_side((0..some.len()).collect(), |at: usize| self.storage().confirm(&some[at].segment)).await {
+        for some in spans.chunks(SEGMENT_BATCH) {
+            for result in run_concurrently((0..some.len()).collect(), |at: usize| self.storage().confirm(&some[at].segment)).await {
                 if result.is_err() {
                     return (found, result);
                 }
@@ -240,7 +240,7 @@ impl Tiering {
     /// after recording the deletion, because nothing fences a former leader's write.
     async fn delete(&self, segments: &[SegmentMetadata], may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
         let Some(first) = segments.first() else { return Ok(()) };
-        let _turn = self.limits.deletions.turn(self.setting("remote.log.manager.expiration.thread.pool.size")).await;
+        let _turn = self.limits.deletions.permit(self.setting("remote.log.manager.expiration.thread.pool.size")).await;
         if !self.may_delete(may_go_on).await? {
             return Ok(());
         }
@@ -251,7 +251,7 @@ impl Tiering {
         if !self.may_delete(may_go_on).await? {
             return Ok(());
         }
-        let results = side_by_side((0..segments.len()).collect(), |at: usize| self.storage().delete(&segments[at])).await;
+        let results = run_concurrently((0..segments.len()).collect(), |at: usize| self.storage().delete(&segments[at])).await;
         let deleted: Vec<SegmentMetadata> = segments.iter().zip(&results).filter(|it| it.1.is_ok()).map(|it| it.0.clone()).collect();
         self.tier.count(&first.topic, |counters| {
             counters.delete_requests += segments.len() as u64;
@@ -263,11 +263,11 @@ impl Tiering {
 
     /// Deletes segments that are in the store but not in the remote segment list.
     async fn delete_unlisted(&self, segments: &[ListedSegment], may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
-        for some in segments.chunks(AT_ONCE) {
+        for some in segments.chunks(SEGMENT_BATCH) {
             if !self.may_delete(may_go_on).await? {
                 break;
             }
-            let results = side_by_side((0..some.len()).collect(), |at: usize| self.storage().delete_listed(&some[at])).await;
+            let results = run_concurrently((0..some.len()).collect(), |at: usize| self.storage().delete_listed(&some[at])).await;
             results.into_iter().try_for_each(|result| result.map_err(text))?;
         }
         Ok(())

@@ -12,7 +12,7 @@ use super::text;
 
 const DISK_THREADS: u64 = 4;
 /// A longer call no longer counts towards [`DISK_THREADS`], because its disk may hang.
-const DISK_PATIENCE: Duration = Duration::from_millis(100);
+const SLOW_DISK_CALL: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(super) struct Limits {
@@ -29,10 +29,10 @@ pub(super) struct Limits {
 impl Limits {
     /// Runs work that may block, without a thread for each of thousands of partitions.
     pub(super) async fn on_disk<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T, String> + Send + 'static) -> Result<T, String> {
-        let turn = self.disk.turn(DISK_THREADS).await;
+        let permit = self.disk.permit(DISK_THREADS).await;
         let mut task = spawn_blocking(work);
-        let in_time = tokio::time::timeout(DISK_PATIENCE, &mut task).await;
-        drop(turn);
+        let in_time = tokio::time::timeout(SLOW_DISK_CALL, &mut task).await;
+        drop(permit);
         match in_time {
             Ok(result) => result.map_err(text)?,
             Err(_) => task.await.map_err(text)?,
@@ -60,31 +60,31 @@ impl Limits {
 
 /// A semaphore whose size follows a dynamic config.
 pub(super) struct Pool {
-    turns: Semaphore,
+    permits: Semaphore,
     size: Mutex<u64>,
 }
 
 impl Default for Pool {
     fn default() -> Pool {
-        Pool { turns: Semaphore::new(0), size: Mutex::new(0) }
+        Pool { permits: Semaphore::new(0), size: Mutex::new(0) }
     }
 }
 
 impl Pool {
-    pub(super) async fn turn(&self, wanted_size: u64) -> SemaphorePermit<'_> {
+    pub(super) async fn permit(&self, wanted_size: u64) -> SemaphorePermit<'_> {
         loop {
             {
                 let mut size = self.size.lock();
-                self.turns.add_permits(wanted_size.saturating_sub(*size) as usize);
+                self.permits.add_permits(wanted_size.saturating_sub(*size) as usize);
                 *size = wanted_size.max(*size);
             }
-            let turn = self.turns.acquire().await.expect("nothing closes the semaphore");
+            let permit = self.permits.acquire().await.expect("nothing closes the semaphore");
             let mut size = self.size.lock();
             if *size <= wanted_size {
-                return turn;
+                return permit;
             }
             *size -= 1;
-            turn.forget();
+            permit.forget();
         }
     }
 }

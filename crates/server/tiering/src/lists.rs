@@ -25,17 +25,17 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::own_topics::{Cursor, Fetched, OwnTopics};
+use super::internal_topics::{Cursor, Fetched, InternalTopics};
 use super::status::QUIET_FAILURES;
 use super::{Key, Tiering};
 
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// The number of failed fetches that are not logged, about three seconds of backoff.
 const QUIET_FETCHES: u32 = 8;
-const RECORDS_OF_A_BATCH: usize = 250;
+const RECORDS_PER_BATCH: usize = 250;
 
 #[derive(Default)]
-pub(super) struct Lists {
+pub(super) struct SegmentLists {
     /// One shard per partition of `__remote_log_metadata`.
     shards: watch::Sender<Vec<Arc<Shard>>>,
     is_wanted: AtomicBool,
@@ -72,7 +72,7 @@ pub(super) fn not_ready() -> String {
     format!("{METADATA_TOPIC} has not been read yet")
 }
 
-impl Lists {
+impl SegmentLists {
     /// Requests the creation of `__remote_log_metadata` if it is missing.
     pub(super) fn want(&self) {
         if !self.is_wanted.swap(true, Ordering::AcqRel) {
@@ -159,7 +159,7 @@ impl Shard {
     fn begin_again(&self, tiering: &Tiering, start_offset: i64) {
         let mut lists = self.lists.lock();
         self.progress.send_replace(Progress { cursor: Cursor::at(self.progress().cursor.partition, start_offset), ready_at: None });
-        tiering.tier.news.wake(lists.iter().map(|(key, list)| TopicPartition::new(list.topic(), key.1)));
+        tiering.tier.updates.wake(lists.iter().map(|(key, list)| TopicPartition::new(list.topic(), key.1)));
         lists.clear();
     }
 
@@ -180,16 +180,16 @@ impl Shard {
                 }
             }
             Ok(None) => {}
-            Err(reason) => tiering.warnings.tell(&format!("offset {} of {METADATA_TOPIC}-{index} is skipped", record.offset), &reason),
+            Err(reason) => tiering.warnings.warn_limited(&format!("offset {} of {METADATA_TOPIC}-{index} is skipped", record.offset), &reason),
         });
         self.progress.send_replace(progress);
         if progress.is_ready() && !before.is_ready() {
             changed.extend(lists.keys().copied());
         }
-        let (news, image) = (&tiering.tier.news, tiering.replicas.image());
-        news.wake(changed.iter().map(|key| TopicPartition::new(lists[key].topic(), key.1)));
+        let (updates, image) = (&tiering.tier.updates, tiering.replicas.image());
+        updates.wake(changed.iter().map(|key| TopicPartition::new(lists[key].topic(), key.1)));
         if changed.iter().any(|key| image.topics.topic_by_id(key.0).is_none()) {
-            news.topics_changed.notify_one();
+            updates.topics_changed.notify_one();
         }
         advanced.map_err(|error| format!("{METADATA_TOPIC}-{index} cannot be read at offset {}: {error}", progress.cursor.next_offset))
     }
@@ -198,7 +198,7 @@ impl Shard {
 impl Tiering {
     /// Writes records of one partition, and returns when its list has them.
     pub(super) async fn write(&self, mut events: Vec<Event>) -> Result<(), String> {
-        for batch in events.chunks_mut(RECORDS_OF_A_BATCH) {
+        for batch in events.chunks_mut(RECORDS_PER_BATCH) {
             let (topic, shard) = self.place_of((batch[0].segment.topic_id, batch[0].segment.partition))?;
             let mut records = Vec::new();
             for event in batch {
@@ -248,7 +248,7 @@ pub(super) async fn follow(tiering: Arc<Tiering>) {
             }
             shards = topic.iter().flat_map(|topic| topic.partitions.keys().map(|&index| Shard::new(topic.id, index))).collect();
             lists.shards.send_replace(shards.clone());
-            tiering.tier.news.wake_all();
+            tiering.tier.updates.wake_all();
         }
         let mut by_leader: BTreeMap<i32, Vec<Arc<Shard>>> = BTreeMap::new();
         if let Some(topic) = &topic {
@@ -278,7 +278,7 @@ async fn create(tiering: &Tiering) {
     for failures in 0..u32::MAX {
         let created = tiering.metadata_topic.create(METADATA_TOPIC, settings.partitions, settings, &configs).await;
         if let Some(problem) = created.err().filter(|_| failures >= QUIET_FAILURES) {
-            tiering.warnings.tell("tiered storage cannot begin", &problem);
+            tiering.warnings.warn_limited("tiered storage cannot begin", &problem);
             *lists.creation_problem.lock() = Some(problem);
         }
         sleep(tiering.pause_after(failures.min(4))).await;
@@ -287,23 +287,23 @@ async fn create(tiering: &Tiering) {
 
 /// Reads the partitions that one broker leads.
 async fn read(tiering: Arc<Tiering>, topic: Arc<TopicImage>, shards: Vec<Arc<Shard>>) {
-    let (topics, mut failures, mut waits) = (tiering.metadata_topic.apart(), 0_u32, false);
+    let (topics, mut failures, mut waits) = (tiering.metadata_topic.detached(), 0_u32, false);
     loop {
         let problem = read_once(&tiering, &topics, &topic, &shards, waits).await.err();
         failures = if problem.is_some() { (failures + 1).min(QUIET_FETCHES) } else { 0 };
         let problem = problem.filter(|_| failures == QUIET_FETCHES);
         shards.iter().for_each(|shard| shard.problem.lock().clone_from(&problem));
         if let Some(problem) = problem {
-            tiering.warnings.tell("the list of remote segments cannot be read", &problem);
+            tiering.warnings.warn_limited("the list of remote segments cannot be read", &problem);
         }
         waits = failures == 0 && shards.iter().all(|shard| shard.progress().ready_at.is_some());
         if failures > 0 {
-            sleep(PAUSES.exact(failures - 1)).await;
+            sleep(RETRY_BACKOFF.exact(failures - 1)).await;
         }
     }
 }
 
-async fn read_once(tiering: &Tiering, topics: &OwnTopics, topic: &TopicImage, shards: &[Arc<Shard>], waits: bool) -> Result<(), String> {
+async fn read_once(tiering: &Tiering, topics: &InternalTopics, topic: &TopicImage, shards: &[Arc<Shard>], waits: bool) -> Result<(), String> {
     let cursors: Vec<Cursor> = shards.iter().map(|shard| shard.progress().cursor).collect();
     let mut outcome = Ok(());
     for (at, fetched) in topics.fetch(topic, &cursors, waits).await?.into_iter().enumerate() {
@@ -316,7 +316,7 @@ async fn read_once(tiering: &Tiering, topics: &OwnTopics, topic: &TopicImage, sh
                 }
                 shard.apply(tiering, topic.partition_count(), &bytes, high_watermark)
             }
-            Ok(Fetched::Cut) => topics.offset(topic, index, EARLIEST_TIMESTAMP).await.map(|start_offset| {
+            Ok(Fetched::Truncated) => topics.offset(topic, index, EARLIEST_TIMESTAMP).await.map(|start_offset| {
                 tracing::info!("{METADATA_TOPIC}-{index} was truncated, so it is read from offset {start_offset}");
                 shard.begin_again(tiering, start_offset);
             }),

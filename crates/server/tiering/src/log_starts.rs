@@ -11,21 +11,21 @@ use tokio::time::timeout;
 use super::{Tiering, key_of, text};
 
 /// Shorter than the clients' default request timeout of 30 seconds.
-const PATIENCE: Duration = Duration::from_secs(20);
+const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Tiering {
     /// Stores the new log start, so DeleteRecords cannot succeed while its records could reappear.
     pub async fn confirm_deletion(&self, partition: &Partition, offset: i64) -> Result<(), ErrorCode> {
         self.store_log_start(partition, offset).await.map_err(|cause| {
             let name = partition.topic_partition();
-            self.warnings.tell(&format!("{name}: DeleteRecords is not confirmed until the store knows the new log start"), &cause);
+            self.warnings.warn_limited(&format!("{name}: DeleteRecords is not confirmed until the store knows the new log start"), &cause);
             ErrorCode::KafkaStorageError
         })
     }
 
     pub(super) async fn log_starts(&self, partition: &Partition) -> Result<LogStarts, String> {
         let (topic_id, index) = key_of(partition);
-        timeout(PATIENCE, LogStarts::read(self.storage(), topic_id, index)).await.map_err(|_| "the store does not answer")?.map_err(text)
+        timeout(STORE_TIMEOUT, LogStarts::read(self.storage(), topic_id, index)).await.map_err(|_| "the store does not answer")?.map_err(text)
     }
 
     /// Returns when the store knows that the records before `offset` are deleted.
@@ -47,6 +47,6 @@ impl Tiering {
             self.owns_bucket().await?;
             starts.add(self.storage(), epoch, offset).await.map_err(text)
         };
-        timeout(PATIENCE, stored).await.unwrap_or_else(|_| Err("the store does not answer".to_owned()))
+        timeout(STORE_TIMEOUT, stored).await.unwrap_or_else(|_| Err("the store does not answer".to_owned()))
     }
 }

@@ -1,7 +1,7 @@
 //! Checks that the store belongs to this cluster before anything is written to it, deleted from it, or
 //! dropped from a disk in reliance on it. [`ottla_tiered_storage::marker`] has the rules.
 
-pub(super) mod places;
+pub(super) mod clone_detection;
 mod takeover;
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use ottla_object_storage::Condition;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::plan::{check_has_keys, is_restored};
-use ottla_tiered_storage::marker::{self, DeletedTopic, Found, Marker, Note, Notes, Verdict};
+use ottla_tiered_storage::marker::{self, DeletedTopic, MarkerState, Marker, OwnerRecord, OwnerLog, OwnerStatus};
 use ottla_tiered_storage::records::OWNER_TOPIC;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
@@ -22,17 +22,17 @@ use ottla_wire::protocol::batch::Record;
 use tokio::time::Instant;
 
 use self::takeover::TAKEOVER;
-use super::own_topics::{Cursor, Fetched, OwnTopics};
+use super::internal_topics::{Cursor, Fetched, InternalTopics};
 use super::{Tiering, new_id, text};
 
 const TOPIC_CONFIGS: [(&str, &str); 3] = [("cleanup.policy", "compact"), ("retention.ms", "-1"), ("segment.bytes", "1048576")];
 /// A first claim reads the marker three times, and other brokers may write in between.
-const MAX_LOOKS: usize = 8;
+const MAX_MARKER_READS: usize = 8;
 /// An idle cluster renews its token this often, or each `remote.log.sweep.interval.ms` if that is less.
 const IDLE_RENEWAL_MS: u64 = 600_000;
 
 pub(super) struct Ownership {
-    topics: OwnTopics,
+    topics: InternalTopics,
     cluster_id: String,
     /// The number of ownership checks started.
     checks: AtomicU64,
@@ -42,7 +42,7 @@ pub(super) struct Ownership {
 
 #[derive(Default)]
 struct State {
-    notes: Notes,
+    notes: OwnerLog,
     /// The id of the owner topic that was read, and the read position.
     read: Option<(Uuid, Cursor)>,
     /// The number and the result of the last check without a claim, and with one.
@@ -53,13 +53,13 @@ struct State {
     renewed_at: Option<Instant>,
 }
 
-fn note_in(record: Record) -> Note {
+fn note_in(record: Record) -> OwnerRecord {
     let string = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
-    Note { key: record.key.map(string).unwrap_or_default(), value: record.value.map(string) }
+    OwnerRecord { key: record.key.map(string).unwrap_or_default(), value: record.value.map(string) }
 }
 
 impl Ownership {
-    pub(super) fn new(topics: OwnTopics, cluster_id: String) -> Ownership {
+    pub(super) fn new(topics: InternalTopics, cluster_id: String) -> Ownership {
         Ownership { topics, cluster_id, checks: AtomicU64::new(0), state: tokio::sync::Mutex::default(), problem: Mutex::default() }
     }
 
@@ -83,7 +83,7 @@ impl Ownership {
                     read.map_err(|error| format!("{OWNER_TOPIC} cannot be read: {error}"))?;
                 }
                 // What was read stays true, and the next claim writes a token that all brokers find.
-                Fetched::Cut => *cursor = Cursor::at(0, self.topics.offset(&topic, 0, EARLIEST_TIMESTAMP).await?),
+                Fetched::Truncated => *cursor = Cursor::at(0, self.topics.offset(&topic, 0, EARLIEST_TIMESTAMP).await?),
             }
         }
         Ok(())
@@ -100,7 +100,7 @@ pub(super) async fn renew_while_idle(tiering: Arc<Tiering>) {
         let leads = tiering.replicas.partition(OWNER_TOPIC, 0).is_ok_and(|partition| partition.is_leader());
         let renewed = if leads { tiering.owns_bucket().await } else { Ok(()) };
         if let (Err(cause), true) = (&renewed, has_failed) {
-            tiering.warnings.tell("this cluster cannot confirm that it owns the store", cause);
+            tiering.warnings.warn_limited("this cluster cannot confirm that it owns the store", cause);
         }
         has_failed = renewed.is_err();
     }
@@ -120,7 +120,7 @@ impl Tiering {
         }
         self.read_own_replica().await?;
         self.check_store(false).await?;
-        self.check_is_no_clone(&mut *self.ownership.state.lock().await).await
+        self.check_not_a_clone(&mut *self.ownership.state.lock().await).await
     }
 
     /// Reads the unread ownership records of the local replica. Even uncommitted tokens are ours.
@@ -164,42 +164,42 @@ impl Tiering {
             self.prepare_first_claim().await?;
         }
         let mut first_found = None;
-        for _ in 0..MAX_LOOKS {
+        for _ in 0..MAX_MARKER_READS {
             let store_id = state.notes.store_id;
             let (found, condition) = marker::read(self.storage()).await.map_err(text)?;
-            if state.notes.judge(&found, &ownership.cluster_id) != Verdict::Ours {
+            if state.notes.judge(&found, &ownership.cluster_id) != OwnerStatus::Ours {
                 ownership.read_notes(state).await?;
             }
             let has_changed = *first_found.get_or_insert_with(|| found.clone()) != found;
             let verdict = match state.notes.judge(&found, &ownership.cluster_id) {
-                Verdict::Free if found == Found::Nothing && is_restored(&self.replicas.image()) => Verdict::Foreign {
+                OwnerStatus::Free if found == MarkerState::Nothing && is_restored(&self.replicas.image()) => OwnerStatus::Foreign {
                     reason: "is missing, so this cluster was restored from another bucket or prefix".to_owned(),
                     code: ownership.cluster_id.clone(),
                 },
                 verdict => verdict,
             };
             // A restore has handed the bucket over, and no broker has claimed it yet.
-            if verdict == Verdict::Free && found != Found::Nothing {
+            if verdict == OwnerStatus::Free && found != MarkerState::Nothing {
                 check_has_keys(&Store::new(self.storage().clone()), &ownership.cluster_id).await.map_err(text)?;
             }
-            if claims && !matches!(verdict, Verdict::Foreign { .. }) {
-                self.check_is_no_clone(state).await?;
+            if claims && !matches!(verdict, OwnerStatus::Foreign { .. }) {
+                self.check_not_a_clone(state).await?;
             }
             match (verdict, found) {
                 // Another broker has made the first claim since the marker was read.
                 _ if state.notes.store_id != store_id => {}
-                (Verdict::Ours | Verdict::Free, _) if !claims => return Ok(()),
-                (Verdict::Ours, Found::Marker(marker)) if store_id.is_none() => {
-                    self.note(state, Note::store(marker.store_id, new_id())).await?
+                (OwnerStatus::Ours | OwnerStatus::Free, _) if !claims => return Ok(()),
+                (OwnerStatus::Ours, MarkerState::Marker(marker)) if store_id.is_none() => {
+                    self.note(state, OwnerRecord::store(marker.store_id, new_id())).await?
                 }
-                (Verdict::Ours, _) if has_changed => {
+                (OwnerStatus::Ours, _) if has_changed => {
                     (state.unwritten, state.renewed_at) = (None, Some(Instant::now()));
                     return Ok(());
                 }
-                (Verdict::Ours, _) if state.renewed_at.is_some_and(|at| at.elapsed() < self.interval()) => return Ok(()),
-                (Verdict::Ours, Found::Marker(marker)) if state.unwritten == Some(marker.token) => state.unwritten = None,
-                (Verdict::Ours | Verdict::Free, _) => self.claim(state, condition).await?,
-                (Verdict::Foreign { reason, code }, found) => {
+                (OwnerStatus::Ours, _) if state.renewed_at.is_some_and(|at| at.elapsed() < self.interval()) => return Ok(()),
+                (OwnerStatus::Ours, MarkerState::Marker(marker)) if state.unwritten == Some(marker.token) => state.unwritten = None,
+                (OwnerStatus::Ours | OwnerStatus::Free, _) => self.claim(state, condition).await?,
+                (OwnerStatus::Foreign { reason, code }, found) => {
                     let url = marker::url(self.storage());
                     if !self.takes_over(&code) {
                         return Err(format!(
@@ -209,7 +209,7 @@ impl Tiering {
                     }
                     self.prepare_takeover(&state.notes, &found).await?;
                     tracing::warn!("this cluster takes the store over, as {TAKEOVER} asks, although {url} {reason}");
-                    self.note_places(state).await?;
+                    self.record_locations(state).await?;
                     self.claim(state, condition).await?;
                 }
             }
@@ -244,7 +244,7 @@ impl Tiering {
         let token = state.unwritten.unwrap_or_else(new_id);
         if state.unwritten.is_none() {
             let offset = state.read.map_or(0, |(_, cursor)| cursor.next_offset);
-            self.note(state, Note::token(self.broker_id(), offset, token)).await?;
+            self.note(state, OwnerRecord::token(self.broker_id(), offset, token)).await?;
             state.unwritten = Some(token);
         }
         self.vouch_for_others(state).await?;
@@ -254,7 +254,7 @@ impl Tiering {
         marker::write(self.storage(), &marker, condition).await.map_err(text)
     }
 
-    async fn note(&self, state: &mut State, note: Note) -> Result<(), String> {
+    async fn note(&self, state: &mut State, note: OwnerRecord) -> Result<(), String> {
         let topics = &self.ownership.topics;
         topics.create(OWNER_TOPIC, 1, &self.tier.settings, &TOPIC_CONFIGS).await?;
         let topic = topics.topic(OWNER_TOPIC)?;
@@ -271,6 +271,6 @@ impl Tiering {
 
     pub(super) async fn note_deleted(&self, topic_id: Uuid, topic: Option<&DeletedTopic>) -> Result<(), String> {
         let mut state = self.ownership.state.lock().await;
-        self.note(&mut state, Note::deleted(topic_id, topic)).await
+        self.note(&mut state, OwnerRecord::deleted(topic_id, topic)).await
     }
 }

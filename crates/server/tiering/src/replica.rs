@@ -29,7 +29,7 @@ use super::status::{PartitionStatus, QUIET_FAILURES};
 use super::{Tiering, key_of, text, view};
 
 /// The maximum number of partitions that list or check their objects concurrently.
-const SEARCHES: u64 = 16;
+const MAX_SEARCHES: u64 = 16;
 /// Retention follows the wall clock, which may jump.
 const LONGEST_SLEEP_MS: u64 = 3_600_000;
 
@@ -67,7 +67,7 @@ impl Replica {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Inherit,
-    Mend,
+    RepairList,
     Release,
     Expire,
     Copy,
@@ -80,7 +80,7 @@ impl Step {
     fn effect_of_failure(self) -> &'static str {
         match self {
             Step::Inherit => "the leader may lack its last records, and serves nobody until it knows the remote records",
-            Step::Mend => "old records cannot be read",
+            Step::RepairList => "old records cannot be read",
             Step::Release => "segments stay on the disk",
             Step::Expire => "retention is not applied",
             Step::Copy => "segments are not uploaded",
@@ -98,7 +98,7 @@ struct Failure {
 
 /// What a task keeps between rounds. Times are those of the monotonic clock.
 #[derive(Default)]
-struct Memory {
+struct TaskState {
     role: Option<Role>,
     failures: BTreeMap<Step, Failure>,
     /// A finished upload whose completion is not in the segment list yet.
@@ -108,7 +108,7 @@ struct Memory {
     /// Finished segments that the store lacks, while the disk or another object has their records.
     missing: Vec<Uuid>,
     /// When all in-sync replicas learned that each segment is obsolete.
-    needless_since_ms: BTreeMap<Uuid, u64>,
+    obsolete_since_ms: BTreeMap<Uuid, u64>,
     /// When the store was first changed after the last sweep.
     unswept_since_ms: Option<u64>,
     /// The list's count of abandoned uploads before the last sweep.
@@ -118,7 +118,7 @@ struct Memory {
     /// When this leader, not yet serving, began to wait for the segment list.
     awaits_list_since_ms: Option<u64>,
     /// Whether the log may come from a disk snapshot, and so have a stale start offset.
-    may_be_set_back: bool,
+    may_be_rolled_back: bool,
     /// Whether this leader knows the log start offset of previous leaders.
     has_learned_start: bool,
     /// The store is known to have this log start.
@@ -150,7 +150,7 @@ impl Role {
 }
 
 pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
-    let (mut memory, partition) = (Memory::default(), &*replica.partition);
+    let (mut memory, partition) = (TaskState::default(), &*replica.partition);
     loop {
         let role = Role::of(&tiering, partition);
         if memory.role.replace(role) != Some(role) {
@@ -161,11 +161,11 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
         }
         (memory.due_ms, memory.awaited_offset) = (None, None);
         replica.seen.store(partition.wake_ups(), Ordering::Relaxed);
-        let mut has_news = false;
+        let mut has_changes = false;
         let role_has_changed = async {
             while Role::of(&tiering, partition) == role {
                 replica.woken.notified().await;
-                has_news = true;
+                has_changes = true;
             }
         };
         tokio::select! {
@@ -174,7 +174,7 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
             // The box keeps a sleeping task small.
             () = Box::pin(round(&tiering, &replica, role, &mut memory)) => {}
         }
-        if !has_news {
+        if !has_changes {
             let pause = memory.due_ms.map(|ms| Duration::from_millis(ms.saturating_sub(tiering.clock.monotonic_ms())));
             tokio::select! {
                 biased;
@@ -196,7 +196,7 @@ async fn becomes_stable(partition: &Partition, offset: Option<i64>) {
     }
 }
 
-async fn round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mut Memory) {
+async fn round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mut TaskState) {
     let partition = &replica.partition;
     let inherits = !partition.is_stalled() && partition.awaits_store();
     let serving_epoch = role.leader_epoch.filter(|_| !inherits);
@@ -215,7 +215,7 @@ async fn round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mut Me
         return replica.wake();
     }
     let steps: &[Step] = match (role.leader_epoch, role.is_tiered) {
-        (Some(_), true) => &[Step::Start, Step::Mend, Step::Release, Step::Expire, Step::Copy, Step::Delete, Step::Sweep],
+        (Some(_), true) => &[Step::Start, Step::RepairList, Step::Release, Step::Expire, Step::Copy, Step::Delete, Step::Sweep],
         (Some(_), false) => &[Step::Delete, Step::Sweep],
         (None, true) => &[Step::Release],
         (None, false) => &[],
@@ -234,7 +234,7 @@ struct Round<'a> {
     /// The local segments, listed only when a step needs them.
     local: Vec<LocalSegment>,
     highest_remote_offset: i64,
-    memory: &'a mut Memory,
+    memory: &'a mut TaskState,
 }
 
 impl Round<'_> {
@@ -305,8 +305,8 @@ impl Round<'_> {
         // Boxed, because thousands of rounds may be pending and most steps have nothing to do.
         let result = match step {
             Step::Inherit => Box::pin(self.inherit()).await,
-            Step::Start => Box::pin(self.share_log_start()).await,
-            Step::Mend => Box::pin(self.mend()).await,
+            Step::Start => Box::pin(self.sync_log_start()).await,
+            Step::RepairList => Box::pin(self.repair_list()).await,
             Step::Release => Box::pin(self.release()).await,
             Step::Expire => Box::pin(self.expire()).await,
             Step::Copy => Box::pin(self.copy()).await,
@@ -318,7 +318,7 @@ impl Round<'_> {
             let effect = format!("{}: {}", self.replica.partition.topic_partition(), step.effect_of_failure());
             tracing::debug!("{effect}: {cause}");
             if count >= QUIET_FAILURES {
-                self.tiering.warnings.tell(&effect, &cause);
+                self.tiering.warnings.warn_limited(&effect, &cause);
             }
             let pause_ms = self.tiering.pause_after(count).as_millis() as u64;
             let failure = Failure { count: count.saturating_add(1), retry_ms: self.now_ms() + pause_ms, cause };

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 /// The consecutive failures tolerated without a warning, as a leader change causes a few.
 pub(super) const QUIET_FAILURES: u32 = 3;
-const REMINDER: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_CAUSES: usize = 20;
 
 pub struct Status {
@@ -71,9 +71,9 @@ pub struct TopicCounters {
 pub(super) struct Warnings(Mutex<BTreeMap<String, Instant>>);
 
 impl Warnings {
-    pub(super) fn tell(&self, effect: &str, cause: &str) {
+    pub(super) fn warn_limited(&self, effect: &str, cause: &str) {
         let mut told = self.0.lock();
-        told.retain(|_, at| at.elapsed() < REMINDER);
+        told.retain(|_, at| at.elapsed() < LOG_INTERVAL);
         if told.len() < MAX_CAUSES && !told.contains_key(cause) {
             told.insert(cause.to_owned(), Instant::now());
             tracing::warn!("{effect}: {cause}");

@@ -19,22 +19,22 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 
-use super::lists::Lists;
+use super::lists::SegmentLists;
 use super::marker_searches::MarkerSearches;
 use super::status::TopicCounters;
 use super::{Tiering, key_of, text};
 
 pub struct Tier {
     pub(super) settings: TieringConfig,
-    pub(super) lists: Lists,
-    pub(super) news: News,
+    pub(super) lists: SegmentLists,
+    pub(super) updates: PendingUpdates,
     pub(super) running: OnceLock<Weak<Tiering>>,
     pub marker_searches: MarkerSearches,
     counters: Mutex<BTreeMap<String, TopicCounters>>,
 }
 
 #[derive(Default)]
-pub(super) struct News {
+pub(super) struct PendingUpdates {
     /// The dirty partitions, and whether all partitions are dirty.
     partitions: Mutex<(BTreeSet<TopicPartition>, bool)>,
     arrived: Notify,
@@ -44,7 +44,7 @@ pub(super) struct News {
     pub(super) topics_changed: Notify,
 }
 
-impl News {
+impl PendingUpdates {
     pub(super) fn wake(&self, names: impl IntoIterator<Item = TopicPartition>) {
         self.partitions.lock().0.extend(names);
         self.arrived.notify_one();
@@ -69,8 +69,8 @@ impl Tier {
     pub fn new(settings: TieringConfig) -> Arc<Tier> {
         Arc::new(Tier {
             settings,
-            lists: Lists::default(),
-            news: News::default(),
+            lists: SegmentLists::default(),
+            updates: PendingUpdates::default(),
             running: OnceLock::new(),
             marker_searches: MarkerSearches::default(),
             counters: Mutex::default(),
@@ -129,7 +129,7 @@ impl RemoteTier for Tier {
     }
 
     fn wake(&self, topic_partition: &TopicPartition) {
-        self.news.wake([topic_partition.clone()]);
+        self.updates.wake([topic_partition.clone()]);
     }
 }
 
@@ -140,24 +140,24 @@ impl Publisher for Tier {
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let wake =
-            |topic: &TopicImage| self.news.wake(topic.partitions.keys().map(|&index| TopicPartition::new(topic.name.clone(), index)));
+            |topic: &TopicImage| self.updates.wake(topic.partitions.keys().map(|&index| TopicPartition::new(topic.name.clone(), index)));
         for topic in delta.deleted_topics() {
             wake(topic);
             if is_tiered(delta.image(), &topic.name) || may_be_switched_off(delta.image(), &topic.name) {
-                self.news.deleted_topics.lock().insert(topic.id, topic.name.clone());
+                self.updates.deleted_topics.lock().insert(topic.id, topic.name.clone());
             }
-            self.news.topics_changed.notify_one();
+            self.updates.topics_changed.notify_one();
         }
         for (topic, changes) in delta.changed_topics() {
-            self.news.wake(changes.partitions.iter().map(|&index| TopicPartition::new(topic.name.clone(), index)));
+            self.updates.wake(changes.partitions.iter().map(|&index| TopicPartition::new(topic.name.clone(), index)));
             if changes.created {
-                self.news.topics_changed.notify_one();
+                self.updates.topics_changed.notify_one();
             }
         }
         for resource in delta.changed_configs() {
             match (resource.type_, image.topics.topic(&resource.name)) {
                 (ConfigResourceType::Topic, Some(topic)) => wake(topic),
-                (ConfigResourceType::Broker, _) => self.news.wake_all(),
+                (ConfigResourceType::Broker, _) => self.updates.wake_all(),
                 _ => {}
             }
         }

@@ -35,7 +35,7 @@ pub(crate) enum Health {
 /// The number of a file or directory. The root has 0.
 pub(super) type Inode = usize;
 
-type Name = (Inode, OsString);
+type EntryName = (Inode, OsString);
 
 enum Content {
     /// The directory's synced entries.
@@ -54,9 +54,9 @@ struct Node {
 }
 
 /// The directory entry changes of one operation, which are persisted atomically.
-struct Change {
+struct DirChange {
     at: u64,
-    names: Vec<(Name, Option<Inode>)>,
+    names: Vec<(EntryName, Option<Inode>)>,
 }
 
 /// A sync that has begun. It covers only what was written before.
@@ -74,7 +74,7 @@ pub(crate) struct Disk {
     pub(crate) health: Health,
     nodes: Vec<Node>,
     by_real_inode: HashMap<u64, Inode>,
-    unsynced: Vec<Change>,
+    unsynced: Vec<DirChange>,
     /// A logical clock that orders disk operations.
     moment: u64,
 }
@@ -100,12 +100,12 @@ impl Disk {
         self.by_real_inode.get(&real).copied()
     }
 
-    fn name(&self, path: &Path) -> io::Result<Name> {
+    fn name(&self, path: &Path) -> io::Result<EntryName> {
         let name = path.parent().and_then(|parent| self.inode(parent)).zip(path.file_name().map(OsString::from));
         name.ok_or_else(|| io::Error::other(format!("{} is not on the disk", path.display())))
     }
 
-    fn second_names(&self) -> PathBuf {
+    fn hard_links(&self) -> PathBuf {
         self.root.with_extension("inodes")
     }
 
@@ -114,7 +114,7 @@ impl Disk {
         let content = match metadata.is_dir() {
             true => Content::Directory(BTreeMap::new()),
             false => {
-                let real = self.second_names().join(self.nodes.len().to_string());
+                let real = self.hard_links().join(self.nodes.len().to_string());
                 fs::hard_link(path, &real)?;
                 Content::File { real, synced: None }
             }
@@ -124,9 +124,9 @@ impl Disk {
         Ok(self.nodes.len() - 1)
     }
 
-    fn change(&mut self, names: Vec<(Name, Option<Inode>)>) {
+    fn change(&mut self, names: Vec<(EntryName, Option<Inode>)>) {
         let at = self.tick();
-        self.unsynced.push(Change { at, names });
+        self.unsynced.push(DirChange { at, names });
     }
 
     pub(super) fn created(&mut self, path: &Path, now_ns: u64) -> io::Result<()> {
@@ -214,8 +214,8 @@ impl Disk {
     }
 
     /// Persists the chosen directory changes, and the earlier ones that they depend on.
-    fn store_names(&mut self, mut is_chosen: impl FnMut(&Change) -> bool) {
-        let mut needed: BTreeSet<Name> = BTreeSet::new();
+    fn store_names(&mut self, mut is_chosen: impl FnMut(&DirChange) -> bool) {
+        let mut needed: BTreeSet<EntryName> = BTreeSet::new();
         let mut stored = Vec::new();
         for change in std::mem::take(&mut self.unsynced).into_iter().rev() {
             if is_chosen(&change) || change.names.iter().any(|(name, _)| needed.contains(name)) {
@@ -280,7 +280,7 @@ impl Disk {
     /// Replaces all content by an image, synced. No process may have the disk open.
     pub(crate) fn restore(&mut self, image: &Image) -> io::Result<()> {
         (self.nodes, self.by_real_inode, self.unsynced) = Default::default();
-        for directory in [self.root.clone(), self.second_names()] {
+        for directory in [self.root.clone(), self.hard_links()] {
             if directory.exists() {
                 fs::remove_dir_all(&directory)?;
             }
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn content_and_name_each_need_their_sync() {
+    fn file_and_directory_each_need_an_fsync() {
         let synced = |names: &'static [&str]| {
             outcomes(move |disk| {
                 write(disk, "a", "1");
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn names_arrive_in_any_order_but_a_renamed_file_is_not_overwritten() {
+    fn directory_changes_may_reorder_but_never_overwrite_a_renamed_file() {
         let found = outcomes(|disk| {
             write(disk, "a", "old");
             ["a", ""].iter().for_each(|name| sync(disk, name));

@@ -35,7 +35,7 @@ pub(crate) const MILLISECOND: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1000 * MILLISECOND;
 
 /// The wall clock when the simulated time is 0: 2026-01-01T00:00:00Z.
-pub(crate) const WALL_LEAD_NS: u64 = 1_767_225_600 * SECOND;
+pub(crate) const WALL_OFFSET_NS: u64 = 1_767_225_600 * SECOND;
 
 pub(crate) const FSTAB: &str = "/etc/fstab";
 pub(crate) const MOUNTINFO: &str = "/proc/self/mountinfo";
@@ -44,7 +44,7 @@ pub(crate) const MOUNTINFO: &str = "/proc/self/mountinfo";
 const HOST_FILES: [&str; 2] = [FSTAB, MOUNTINFO];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum ProcessExit {
     Exit(i32),
     Signal(Signal),
 }
@@ -84,7 +84,7 @@ pub(crate) enum Event {
     },
     Ended {
         process: ProcessId,
-        end: End,
+        end: ProcessExit,
     },
     /// Something has arrived for the server of [`Network::serve`].
     Arrived(SocketId),
@@ -150,7 +150,7 @@ impl Kernel {
             directory: program.directory.clone(),
             first_thread: tracee,
             threads: vec![Thread { tracee, registers: tracee.registers()?, next: Next::Run, wait: None }],
-            clock: vdso::Clock::install(tracee, WALL_LEAD_NS)?,
+            clock: vdso::Clock::install(tracee, WALL_OFFSET_NS)?,
             descriptors: BTreeMap::new(),
             pollers: Vec::new(),
             is_paused: false,
@@ -183,14 +183,14 @@ impl Kernel {
             process.pending_signal = Some(Signal::SIGTERM);
             process.wake(1, |wait| matches!(wait, Wait::Futex { .. } | Wait::Poller(_)));
         } else {
-            self.end(id, End::Signal(Signal::SIGTERM));
+            self.end(id, ProcessExit::Signal(Signal::SIGTERM));
         }
         Ok(())
     }
 
     /// Sends SIGKILL.
     pub(crate) fn kill(&mut self, id: ProcessId) {
-        self.end(id, End::Signal(Signal::SIGKILL));
+        self.end(id, ProcessExit::Signal(Signal::SIGKILL));
     }
 
     pub(crate) fn cut_power(&mut self, host: Host, disks: &[DiskId]) -> Result<()> {
@@ -200,7 +200,7 @@ impl Kernel {
         disks.iter().try_for_each(|&disk| Ok(self.disks[disk].cut_power(&mut self.random)?))
     }
 
-    fn end(&mut self, id: ProcessId, end: End) {
+    fn end(&mut self, id: ProcessId, end: ProcessExit) {
         let Some(process) = self.processes.remove(&id) else { return };
         for descriptor in process.descriptors.values() {
             if let Descriptor::Socket(socket) = *descriptor {
@@ -231,7 +231,7 @@ impl Kernel {
                 continue;
             }
             match self.choose() {
-                Some((process, thread)) => self.take_turn(process, thread)?,
+                Some((process, thread)) => self.step_thread(process, thread)?,
                 None => {
                     let waits = self.processes.values().flat_map(|process| &process.threads).filter_map(|thread| thread.wait);
                     let next_ns = waits.map(|(_, until_ns)| until_ns).chain(self.network.next_arrival_ns()).fold(deadline_ns, u64::min);
@@ -264,7 +264,7 @@ impl Kernel {
     }
 
     /// Handles a thread's system call, or lets the thread run to its next one.
-    fn take_turn(&mut self, id: ProcessId, index: usize) -> Result<()> {
+    fn step_thread(&mut self, id: ProcessId, index: usize) -> Result<()> {
         let process = self.processes.get_mut(&id).context("a process is gone")?;
         let thread = &mut process.threads[index];
         let tracee = thread.tracee;
@@ -288,7 +288,7 @@ impl Kernel {
                 process.threads.push(Thread { tracee: new, registers: new.registers()?, next: Next::Run, wait: None });
             }
             Stop::Signal(Signal::SIGTERM) => thread.next = Next::Handle(Signal::SIGTERM),
-            Stop::Signal(signal) => self.end(id, End::Signal(signal)),
+            Stop::Signal(signal) => self.end(id, ProcessExit::Signal(signal)),
             Stop::Exited => {
                 process.threads.remove(index);
                 // The real kernel has cleared the futex word that threads joining this one wait on.

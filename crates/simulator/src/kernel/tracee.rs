@@ -1,6 +1,6 @@
 //! Launches, stops, inspects and resumes a real thread with `ptrace`.
 //!
-//! Invariant: all system calls are intercepted, except those in [`UNSEEN`], whose effects no other
+//! Invariant: all system calls are intercepted, except those in [`UNTRACED_CALLS`], whose effects no other
 //! program can observe.
 
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, TargetArch};
 pub(super) type Registers = libc::user_regs_struct;
 
 /// The system calls that are not intercepted. `clone` and `exec` cause their own ptrace stops.
-const UNSEEN: &[i64] = &[
+const UNTRACED_CALLS: &[i64] = &[
     libc::SYS_access,
     libc::SYS_arch_prctl,
     libc::SYS_brk,
@@ -71,7 +71,7 @@ const UNSEEN: &[i64] = &[
 
 /// A thread that loops without a system call would stop the time for ever. It gets SIGXCPU instead.
 /// The busiest program of a history needs a few seconds.
-const MOST_CPU_SECONDS: u64 = 60;
+const MAX_CPU_SECONDS: u64 = 60;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
@@ -83,16 +83,16 @@ pub(crate) struct Program {
 }
 
 /// Executes a traced program. `arguments` are the open file limit, then the command line.
-pub(crate) fn become_program(arguments: &[OsString]) -> Result<()> {
+pub(crate) fn exec_traced(arguments: &[OsString]) -> Result<()> {
     let [limit, program, arguments @ ..] = arguments else { bail!("no program to launch") };
     let limit: u64 = limit.to_string_lossy().parse()?;
     setrlimit(Resource::RLIMIT_NOFILE, limit, limit)?;
-    setrlimit(Resource::RLIMIT_CPU, MOST_CPU_SECONDS, 2 * MOST_CPU_SECONDS)?;
+    setrlimit(Resource::RLIMIT_CPU, MAX_CPU_SECONDS, 2 * MAX_CPU_SECONDS)?;
     // Addresses decide the order of some hash maps, so they must be the same in every run.
     personality::set(Persona::ADDR_NO_RANDOMIZE)?;
     ptrace::traceme()?;
     signal::raise(Signal::SIGSTOP)?;
-    let unseen: BTreeMap<_, _> = UNSEEN.iter().map(|&call| (call, Vec::new())).collect_map();
+    let unseen: BTreeMap<_, _> = UNTRACED_CALLS.iter().map(|&call| (call, Vec::new())).collect_map();
     let filter: BpfProgram = SeccompFilter::new(unseen, SeccompAction::Trace(0), SeccompAction::Allow, TargetArch::x86_64)?.try_into()?;
     seccompiler::apply_filter(&filter)?;
     Err(Command::new(program).args(arguments).exec().into())

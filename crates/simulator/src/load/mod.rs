@@ -2,10 +2,10 @@
 //! [`Report`] for each result from a broker.
 
 mod copier;
-mod forger;
+mod malformed_producer;
 mod provisioner;
 mod reader;
-mod sharer;
+mod share_consumer;
 mod writer;
 
 use std::io::Write;
@@ -67,7 +67,7 @@ pub(crate) enum Role {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct RecordPosition {
     pub(crate) topic: String,
     pub(crate) partition: i32,
     pub(crate) offset: i64,
@@ -77,22 +77,22 @@ pub(crate) struct Place {
 pub(crate) enum Report {
     /// The offset is -1 if the broker no longer knew it.
     Acknowledged {
-        place: Place,
+        place: RecordPosition,
         value: String,
     },
     Read {
-        place: Place,
+        place: RecordPosition,
         value: String,
     },
     /// The reader's group has committed this offset.
-    Committed(Place),
+    Committed(RecordPosition),
     /// The share group has got this record.
     Delivered {
-        place: Place,
+        place: RecordPosition,
         value: String,
     },
     /// A broker has confirmed that the share group is done with this record.
-    Accepted(Place),
+    Accepted(RecordPosition),
     /// The records of a transaction have its name as their key.
     TransactionEnded {
         name: String,
@@ -149,9 +149,9 @@ impl Task {
                 Role::Writer => writer::write(self).await,
                 Role::Reader => reader::read(&self).await,
                 Role::Copier(number) => copier::copy(&self, number).await,
-                Role::Sharer => sharer::share(&self).await,
+                Role::Sharer => share_consumer::share(&self).await,
                 Role::Latecomer => reader::catch_up(&self).await,
-                Role::Forger => forger::forge(&self).await,
+                Role::Forger => malformed_producer::forge(&self).await,
                 Role::Provisioner(broker) => provisioner::provision(&self, broker).await,
                 Role::Auditor => reader::audit(&self).await,
             }
@@ -163,8 +163,8 @@ async fn pause(random: &mut Random, max_ms: u64) {
     tokio::time::sleep(Duration::from_millis(random.below(max_ms))).await;
 }
 
-fn place(record: &ConsumerRecord) -> Place {
-    Place { topic: record.topic.to_string(), partition: record.partition, offset: record.offset }
+fn place(record: &ConsumerRecord) -> RecordPosition {
+    RecordPosition { topic: record.topic.to_string(), partition: record.partition, offset: record.offset }
 }
 
 fn text(value: Option<&[u8]>) -> String {

@@ -7,7 +7,7 @@ use ottla_client::consumer::{Consumer, ConsumerRecord};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{Place, Report, Task, pause, place, text};
+use super::{RecordPosition, Report, Task, pause, place, text};
 
 async fn poll(consumer: &Consumer) -> Result<Vec<ConsumerRecord>> {
     let records = consumer.poll(Duration::from_millis(500)).await?;
@@ -37,7 +37,7 @@ async fn read_and_commit(consumer: &Consumer, polls: u64, random: &mut Random) -
         let assigned = consumer.assignment();
         if !records.is_empty() && random.one_in(2) && consumer.commit_sync().await.is_ok() && consumer.assignment() == assigned {
             for last in records.chunk_by(|a, b| (&a.topic, a.partition) == (&b.topic, b.partition)).filter_map(<[_]>::last) {
-                Report::Committed(Place { offset: last.offset + 1, ..place(last) }).print();
+                Report::Committed(RecordPosition { offset: last.offset + 1, ..place(last) }).print();
             }
         }
         pause(random, 1000).await;

@@ -8,7 +8,7 @@ use ottla_client::{ClientKind, Producer, ProducerRecord, RecordHeader};
 use ottla_wire::common::random::Random;
 use tokio::task::JoinSet;
 
-use super::{INPUT, OUTPUT, Place, Report, SMALL_FETCH_BYTES, Task, pause};
+use super::{INPUT, OUTPUT, RecordPosition, Report, SMALL_FETCH_BYTES, Task, pause};
 
 pub(super) async fn write(task: Task) -> Result<()> {
     let mut writers = JoinSet::new();
@@ -40,12 +40,12 @@ async fn write_topic(task: Task, topic: String, partitions: i32) -> Result<()> {
             let (key, bytes) = (Some(key.as_bytes()), Some(value.as_bytes()));
             // Some topics get batches that are larger than a fetch, between others that do not.
             let is_large = topic != INPUT && random.one_in(10);
-            let headers: &[RecordHeader] = if is_large { &[ballast(&mut random)] } else { &[] };
+            let headers: &[RecordHeader] = if is_large { &[padding_header(&mut random)] } else { &[] };
             let record = ProducerRecord { topic: &topic, partition: Some(partition), key, value: bytes, headers, ..Default::default() };
             let (topic, value) = (topic.clone(), value.clone());
             let report = move |result: Result<RecordMetadata, _>| {
                 if let Ok(RecordMetadata { offset, .. }) = result {
-                    Report::Acknowledged { place: Place { topic, partition, offset: offset.unwrap_or(-1) }, value }.print();
+                    Report::Acknowledged { place: RecordPosition { topic, partition, offset: offset.unwrap_or(-1) }, value }.print();
                 }
             };
             // Ignore send errors: a rejected record has no delivery guarantee to check.
@@ -57,7 +57,7 @@ async fn write_topic(task: Task, topic: String, partitions: i32) -> Result<()> {
 }
 
 /// Returns an incompressible header, to make a record large.
-fn ballast(random: &mut Random) -> RecordHeader {
+fn padding_header(random: &mut Random) -> RecordHeader {
     let noise: Vec<u8> = (0..SMALL_FETCH_BYTES).map(|_| random.next_u64() as u8).collect();
     RecordHeader { key: "ballast".into(), value: Some(noise.into()) }
 }

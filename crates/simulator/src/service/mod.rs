@@ -1,9 +1,9 @@
 //! Checks the cluster's availability *while* faults are active.
 //!
-//! `duties` derives from the true state of machines, disks and links which operations must be
+//! `guarantees` derives from the true state of machines, disks and links which operations must be
 //! available, and `probes` retries each until it succeeds or exceeds its time limit.
 
-mod duties;
+mod guarantees;
 mod probes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use ottla_wire::internal::Collect;
 
-use self::duties::{Duty, Soundness};
+use self::guarantees::{Guarantee, ClusterHealth};
 use self::probes::Probes;
 use crate::chance::within;
 use crate::kernel::network::Host;
@@ -31,40 +31,40 @@ const REMOTE_READ_OFFSETS: i64 = 8;
 /// Probes all required operations each second for `duration_ns`. `suspects` have network faults.
 pub(crate) fn watch(world: &mut World<'_>, suspects: &[Host], duration_ns: u64) -> Result<()> {
     let end_ns = world.kernel.now_ns + duration_ns;
-    world.tell("service", "is checked");
+    world.log_event("service", "is checked");
     let mut probes = Probes::default();
-    let mut remote_reads = world.witness.offloaded();
+    let mut remote_reads = world.checker.offloaded();
     for offsets in remote_reads.values_mut() {
         let first = within(&mut world.random, offsets.clone());
         *offsets = first..offsets.end.min(first + REMOTE_READ_OFFSETS);
     }
     // When each operation last succeeded, and since when it has been required.
-    let mut done: BTreeMap<Duty, u64> = BTreeMap::new();
-    let mut owed_since: BTreeMap<Duty, u64> = BTreeMap::new();
+    let mut done: BTreeMap<Guarantee, u64> = BTreeMap::new();
+    let mut owed_since: BTreeMap<Guarantee, u64> = BTreeMap::new();
     loop {
         let now_ns = world.kernel.now_ns;
-        let is_due = |duty: &Duty| done.get(duty).is_none_or(|&at_ns| at_ns + SECOND <= now_ns.min(end_ns));
-        let debts = Soundness::new(world, suspects).debts(&remote_reads, is_due);
-        let owed: BTreeSet<&Duty> = debts.iter().filter(|debt| debt.is_owed).map(|debt| &debt.duty).collect_set();
+        let is_due = |duty: &Guarantee| done.get(duty).is_none_or(|&at_ns| at_ns + SECOND <= now_ns.min(end_ns));
+        let debts = ClusterHealth::new(world, suspects).debts(&remote_reads, is_due);
+        let owed: BTreeSet<&Guarantee> = debts.iter().filter(|debt| debt.must_succeed).map(|debt| &debt.duty).collect_set();
         owed_since.retain(|duty, _| owed.contains(duty));
         for duty in owed {
             let waited_ns = now_ns - *owed_since.entry(duty.clone()).or_insert(now_ns);
-            if waited_ns > if matches!(duty, Duty::Answer(..)) { ANSWERS_WITHIN_NS } else { SERVES_WITHIN_NS } {
+            if waited_ns > if matches!(duty, Guarantee::Answer(..)) { ANSWERS_WITHIN_NS } else { SERVES_WITHIN_NS } {
                 // Report data loss first, since it is the likelier root cause.
-                world.witness.check_doubts()?;
+                world.checker.check_suspicions()?;
                 let detail =
-                    format!("{} for {} s; {}", duty.describe(&world.witness.image()), waited_ns / SECOND, probes.last_answer(duty));
+                    format!("{} for {} s; {}", duty.describe(&world.checker.image()), waited_ns / SECOND, probes.last_answer(duty));
                 return Err(Violation { invariant: duty.invariant(), detail }.into());
             }
         }
         if debts.is_empty() && now_ns >= end_ns {
             probes.hang_up(world);
-            world.tell("service", "is as it should be");
+            world.log_event("service", "is as it should be");
             return Ok(());
         }
         probes.send(world, &debts)?;
         world.run_for(100 * MILLISECOND)?;
-        let tried = debts.iter().filter(|debt| !debt.is_owed && probes.has_failed(&debt.duty)).map(|debt| debt.duty.clone());
+        let tried = debts.iter().filter(|debt| !debt.must_succeed && probes.has_failed(&debt.duty)).map(|debt| debt.duty.clone());
         for duty in tried.collect::<Vec<_>>().into_iter().chain(probes.collect(world)?) {
             owed_since.remove(&duty);
             done.insert(duty, world.kernel.now_ns);

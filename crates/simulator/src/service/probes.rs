@@ -17,75 +17,75 @@ use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGrou
 use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_wire::protocol::messages::{ApiVersionsRequest, DescribeGroupsRequest, FetchRequest, OffsetFetchRequest, ProduceRequest};
 
-use super::duties::{Debt, Duty};
+use super::guarantees::{ProbeTarget, Guarantee};
 use crate::kernel::network::{Host, SocketId, address_of};
-use crate::kernel::{MILLISECOND, SECOND, WALL_LEAD_NS};
+use crate::kernel::{MILLISECOND, SECOND, WALL_OFFSET_NS};
 use crate::load::SMALL_FETCH_BYTES;
 use crate::plan::{BROKER_PORT, OFFSETS_PARTITIONS};
-use crate::witness::Key;
+use crate::checker::Key;
 use crate::world::World;
 
 /// The host from which the probes come.
 const PROBER: Host = 99;
 
 /// The timeout of a probe, and the backoff before a failed one is retried.
-const PATIENCE_NS: u64 = 3 * SECOND;
+const TIMEOUT_NS: u64 = 3 * SECOND;
 const BACKOFF_NS: u64 = 500 * MILLISECOND;
 
 /// Each partition may need an fsync, and all must finish within the probe timeout.
 const PARTITIONS_IN_A_WRITE: usize = 20;
 
-enum Verdict {
+enum ProbeResult {
     Done,
     /// A read goes on at this offset.
     GoesOn(i64),
     Refused(i16),
 }
 
-type Judge = Box<dyn FnOnce(&mut Reader) -> Result<Vec<(Duty, Verdict)>>>;
+type ResponseCheck = Box<dyn FnOnce(&mut Reader) -> Result<Vec<(Guarantee, ProbeResult)>>>;
 
 struct Probe {
     socket: SocketId,
-    duties: Vec<Duty>,
+    duties: Vec<Guarantee>,
     sent_ns: u64,
-    judge: Judge,
+    judge: ResponseCheck,
 }
 
 #[derive(Default)]
 pub(super) struct Probes {
     under_way: Vec<Probe>,
     /// When and why the last probe of each operation failed.
-    failures: BTreeMap<Duty, (u64, String)>,
-    read_positions: BTreeMap<Duty, i64>,
+    failures: BTreeMap<Guarantee, (u64, String)>,
+    read_positions: BTreeMap<Guarantee, i64>,
 }
 
 impl Probes {
-    pub(super) fn last_answer(&self, duty: &Duty) -> &str {
+    pub(super) fn last_answer(&self, duty: &Guarantee) -> &str {
         self.failures.get(duty).map_or("no probe has ended", |(_, how)| how)
     }
 
-    pub(super) fn has_failed(&self, duty: &Duty) -> bool {
+    pub(super) fn has_failed(&self, duty: &Guarantee) -> bool {
         self.failures.contains_key(duty)
     }
 
     /// Sends a probe for each check that has none in flight.
-    pub(super) fn send(&mut self, world: &mut World<'_>, debts: &[Debt]) -> Result<()> {
-        let asked: BTreeSet<Duty> = self.under_way.iter().flat_map(|probe| probe.duties.clone()).collect_set();
+    pub(super) fn send(&mut self, world: &mut World<'_>, debts: &[ProbeTarget]) -> Result<()> {
+        let asked: BTreeSet<Guarantee> = self.under_way.iter().flat_map(|probe| probe.duties.clone()).collect_set();
         // A request waits for its slowest partition, so those of a failing leader get their own.
         let mut writes: BTreeMap<(Host, bool), Vec<Key>> = BTreeMap::new();
-        for Debt { duty, debtor, .. } in debts.iter().filter(|debt| !asked.contains(&debt.duty)) {
+        for ProbeTarget { duty, target_node, .. } in debts.iter().filter(|debt| !asked.contains(&debt.duty)) {
             let has_rested = self.failures.get(duty).is_none_or(|(at_ns, _)| at_ns + BACKOFF_NS <= world.kernel.now_ns);
-            let Some((host, is_sound)) = debtor.filter(|_| has_rested) else { continue };
+            let Some((host, is_sound)) = target_node.filter(|_| has_rested) else { continue };
             let broker = (host, BROKER_PORT);
             match *duty {
-                Duty::Answer(_, port) => self.ask(world, (host, port), &ApiVersionsRequest::default(), 0, duty)?,
-                Duty::Acknowledge(key) => writes.entry((host, is_sound)).or_default().push(key),
-                Duty::Read(key, first, last) => self.read(world, host, key, first, last)?,
-                Duty::TellOffsets((_, index)) => {
+                Guarantee::Answer(_, port) => self.ask(world, (host, port), &ApiVersionsRequest::default(), 0, duty)?,
+                Guarantee::Acknowledge(key) => writes.entry((host, is_sound)).or_default().push(key),
+                Guarantee::Read(key, first, last) => self.read(world, host, key, first, last)?,
+                Guarantee::TellOffsets((_, index)) => {
                     let groups = vec![OffsetFetchRequestGroup { group_id: group_in(index)?, topics: None, ..Default::default() }];
                     self.ask(world, broker, &OffsetFetchRequest { groups, ..Default::default() }, 8, duty)?;
                 }
-                Duty::DescribeGroup((_, index)) => {
+                Guarantee::DescribeGroup((_, index)) => {
                     self.ask(world, broker, &DescribeGroupsRequest { groups: vec![group_in(index)?], ..Default::default() }, 5, duty)?;
                 }
             }
@@ -97,12 +97,12 @@ impl Probes {
     }
 
     /// Sends a probe that succeeds if the response has no error.
-    fn ask<R: Request>(&mut self, world: &mut World<'_>, to: (Host, u16), request: &R, version: i16, duty: &Duty) -> Result<()> {
+    fn ask<R: Request>(&mut self, world: &mut World<'_>, to: (Host, u16), request: &R, version: i16, duty: &Guarantee) -> Result<()> {
         let duty = duty.clone();
         self.call(world, to, (request, version), vec![duty.clone()], move |response| {
             let mut error = 0;
             response.each_error_code(&mut |code| error = if code == 0 { error } else { code });
-            vec![(duty, Verdict::of(error))]
+            vec![(duty, ProbeResult::of(error))]
         })
     }
 
@@ -115,24 +115,24 @@ impl Probes {
                 let now_ns = world.kernel.now_ns;
                 let value = format!("probe-{topic_id}-{index}-{now_ns}");
                 let mut batch = BatchBuilder::new(Compression::None);
-                batch.append(((WALL_LEAD_NS + now_ns) / MILLISECOND) as i64, Some(b"probe"), Some(value.as_bytes()), &[])?;
+                batch.append(((WALL_OFFSET_NS + now_ns) / MILLISECOND) as i64, Some(b"probe"), Some(value.as_bytes()), &[])?;
                 partition_data.push(PartitionProduceData { index, records: Some(batch.finish()?.into()), ..Default::default() });
             }
             topic_data.push(TopicProduceData { topic_id, partition_data, ..Default::default() });
         }
         let request = ProduceRequest { acks: -1, timeout_ms: 2000, topic_data, ..Default::default() };
-        self.call(world, (host, BROKER_PORT), (&request, 13), keys.iter().copied().map(Duty::Acknowledge).collect(), |response| {
+        self.call(world, (host, BROKER_PORT), (&request, 13), keys.iter().copied().map(Guarantee::Acknowledge).collect(), |response| {
             let all = response.responses.iter().flat_map(|topic| topic.partition_responses.iter().map(|answer| (topic.topic_id, answer)));
-            all.map(|(topic_id, answer)| (Duty::Acknowledge((topic_id, answer.index)), Verdict::of(answer.error_code))).collect()
+            all.map(|(topic_id, answer)| (Guarantee::Acknowledge((topic_id, answer.index)), ProbeResult::of(answer.error_code))).collect()
         })
     }
 
     /// Fetches the next part of a range. The invariant checker detects skipped records on the wire.
     fn read(&mut self, world: &mut World<'_>, host: Host, key: Key, first: i64, last: i64) -> Result<()> {
-        let duty = Duty::Read(key, first, last);
+        let duty = Guarantee::Read(key, first, last);
         let fetch_offset = self.read_positions.get(&duty).copied().unwrap_or(first);
         // Only completed transactions are uploaded, so `read_committed` can read these too.
-        let isolation_level = i8::from(world.witness.offloaded().get(&key).is_some_and(|offsets| offsets.contains(&fetch_offset)));
+        let isolation_level = i8::from(world.checker.offloaded().get(&key).is_some_and(|offsets| offsets.contains(&fetch_offset)));
         let wanted = FetchPartition { partition: key.1, fetch_offset, partition_max_bytes: SMALL_FETCH_BYTES, ..Default::default() };
         let topics = vec![FetchTopic { topic_id: key.0, partitions: vec![wanted], ..Default::default() }];
         self.call(
@@ -145,12 +145,12 @@ impl Probes {
                 let records = data.records.as_ref().and_then(|records| records.as_bytes().cloned()).unwrap_or_default();
                 let valid = Batches::new(&records).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok());
                 let verdict = match valid.map(|batch| batch.header().next_offset()).max().filter(|&next| next > fetch_offset) {
-                    Some(next) if next <= last => Verdict::GoesOn(next),
-                    Some(_) => Verdict::Done,
+                    Some(next) if next <= last => ProbeResult::GoesOn(next),
+                    Some(_) => ProbeResult::Done,
                     // The records were deleted or lost, which the invariant checker verifies.
-                    None if data.error_code == ErrorCode::OffsetOutOfRange.code() => Verdict::Done,
-                    None if data.error_code == 0 && data.high_watermark <= fetch_offset => Verdict::Done,
-                    None => Verdict::Refused(data.error_code),
+                    None if data.error_code == ErrorCode::OffsetOutOfRange.code() => ProbeResult::Done,
+                    None if data.error_code == 0 && data.high_watermark <= fetch_offset => ProbeResult::Done,
+                    None => ProbeResult::Refused(data.error_code),
                 };
                 vec![(duty, verdict)]
             },
@@ -162,13 +162,13 @@ impl Probes {
         world: &mut World<'_>,
         (host, port): (Host, u16),
         (request, version): (&R, i16),
-        duties: Vec<Duty>,
-        judge: impl FnOnce(R::Response) -> Vec<(Duty, Verdict)> + 'static,
+        duties: Vec<Guarantee>,
+        judge: impl FnOnce(R::Response) -> Vec<(Guarantee, ProbeResult)> + 'static,
     ) -> Result<()> {
         let (bytes, sent_ns) = (encode_request(0, Some("probe"), request, version)?.to_bytes(), world.kernel.now_ns);
         let socket = world.kernel.network.call(PROBER, SocketAddrV4::new(address_of(host), port), bytes.to_vec(), sent_ns);
-        world.witness.sent(None, socket, false, &bytes)?;
-        let judge: Judge = Box::new(move |reader| {
+        world.checker.sent(None, socket, false, &bytes)?;
+        let judge: ResponseCheck = Box::new(move |reader| {
             decode_response_header(reader, R::KEY, version)?;
             Ok(judge(R::Response::decode(reader, version)?))
         });
@@ -177,30 +177,30 @@ impl Probes {
     }
 
     /// Processes the received responses, and returns the operations that succeeded.
-    pub(super) fn collect(&mut self, world: &mut World<'_>) -> Result<Vec<Duty>> {
+    pub(super) fn collect(&mut self, world: &mut World<'_>) -> Result<Vec<Guarantee>> {
         let (now_ns, network) = (world.kernel.now_ns, &mut world.kernel.network);
         let mut done = Vec::new();
         for probe in std::mem::take(&mut self.under_way) {
             let (received, has_ended) = network.received(probe.socket);
             let frame =
                 received.split_first_chunk().and_then(|(len, rest)| rest.get(..u32::from_be_bytes(*len) as usize)).map(<[u8]>::to_vec);
-            if frame.is_none() && !has_ended && now_ns < probe.sent_ns + PATIENCE_NS {
+            if frame.is_none() && !has_ended && now_ns < probe.sent_ns + TIMEOUT_NS {
                 self.under_way.push(probe);
                 continue;
             }
             network.hang_up(probe.socket, now_ns);
-            let mut verdicts: BTreeMap<Duty, Verdict> = BTreeMap::new();
+            let mut verdicts: BTreeMap<Guarantee, ProbeResult> = BTreeMap::new();
             if let Some(frame) = frame {
                 verdicts.extend((probe.judge)(&mut Reader::new(frame.into()))?);
             }
             for duty in probe.duties {
                 match verdicts.remove(&duty) {
-                    Some(Verdict::Done) => {
+                    Some(ProbeResult::Done) => {
                         self.read_positions.remove(&duty);
                         done.push(duty);
                     }
-                    Some(Verdict::GoesOn(offset)) => drop(self.read_positions.insert(duty, offset)),
-                    Some(Verdict::Refused(code)) => {
+                    Some(ProbeResult::GoesOn(offset)) => drop(self.read_positions.insert(duty, offset)),
+                    Some(ProbeResult::Refused(code)) => {
                         drop(self.failures.insert(duty, (now_ns, format!("the last answer has the error {code}"))))
                     }
                     None => drop(self.failures.insert(duty, (now_ns, "the last probe got no answer".to_owned()))),
@@ -215,9 +215,9 @@ impl Probes {
     }
 }
 
-impl Verdict {
-    fn of(error_code: i16) -> Verdict {
-        if error_code == 0 { Verdict::Done } else { Verdict::Refused(error_code) }
+impl ProbeResult {
+    fn of(error_code: i16) -> ProbeResult {
+        if error_code == 0 { ProbeResult::Done } else { ProbeResult::Refused(error_code) }
     }
 }
 

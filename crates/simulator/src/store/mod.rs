@@ -24,7 +24,7 @@ pub(crate) const STORE: Host = 90;
 pub(crate) const STORE_PORT: u16 = 9000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ailment {
+pub(crate) enum StoreFault {
     /// The store returns 503, rejects the credentials as expired, or closes the connection.
     Down,
     Silent,
@@ -42,23 +42,23 @@ pub(crate) enum Ailment {
     NoDeletes,
 }
 
-impl Ailment {
+impl StoreFault {
     fn affects(self, operation: Operation) -> bool {
         match self {
-            Ailment::Down | Ailment::Silent | Ailment::Slow => true,
-            Ailment::FlippedBits | Ailment::ShortReads => operation == Operation::Get,
-            Ailment::FalseNotFound => matches!(operation, Operation::Get | Operation::Head | Operation::List),
-            Ailment::LostAnswers => matches!(operation, Operation::Put | Operation::Delete),
-            Ailment::LostWrites => operation == Operation::Put,
-            Ailment::NoDeletes => operation == Operation::Delete,
+            StoreFault::Down | StoreFault::Silent | StoreFault::Slow => true,
+            StoreFault::FlippedBits | StoreFault::ShortReads => operation == Operation::Get,
+            StoreFault::FalseNotFound => matches!(operation, Operation::Get | Operation::Head | Operation::List),
+            StoreFault::LostAnswers => matches!(operation, Operation::Put | Operation::Delete),
+            StoreFault::LostWrites => operation == Operation::Put,
+            StoreFault::NoDeletes => operation == Operation::Delete,
         }
     }
 }
 
 /// An active object store fault, and the requests that it affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Illness {
-    pub(crate) ailment: Ailment,
+pub(crate) struct ActiveFault {
+    pub(crate) store_fault: StoreFault,
     pub(crate) one_in: u64,
     pub(crate) only_for: Option<Host>,
 }
@@ -69,7 +69,7 @@ pub(crate) struct Exchange {
     pub(crate) from: Host,
     pub(crate) operation: Operation,
     pub(crate) keys: Vec<String>,
-    pub(crate) ailment: Option<Ailment>,
+    pub(crate) store_fault: Option<StoreFault>,
     pub(crate) status: Option<u16>,
 }
 
@@ -81,7 +81,7 @@ struct Pending {
 }
 
 pub(crate) struct Store {
-    pub(crate) illnesses: Vec<Illness>,
+    pub(crate) illnesses: Vec<ActiveFault>,
     bucket: Bucket,
     unfinished: BTreeMap<SocketId, BytesMut>,
     pending: Vec<Pending>,
@@ -117,10 +117,10 @@ impl Store {
         while let Some(request) = Request::take(unfinished)? {
             let operation = Operation::of(&request)?;
             let mut possible =
-                self.illnesses.iter().filter(|it| it.ailment.affects(operation) && it.only_for.is_none_or(|host| host == from));
-            let ailment = possible.find(|it| self.random.one_in(it.one_in)).map(|it| it.ailment);
-            let most_ns = if ailment == Some(Ailment::Slow) { pick(&mut self.random, &[1, 4, 20]) * SECOND } else { self.max_latency_ns };
-            let exchange = Exchange { from, operation, keys: s3::keys(&request), ailment, status: None };
+                self.illnesses.iter().filter(|it| it.store_fault.affects(operation) && it.only_for.is_none_or(|host| host == from));
+            let store_fault = possible.find(|it| self.random.one_in(it.one_in)).map(|it| it.store_fault);
+            let most_ns = if store_fault == Some(StoreFault::Slow) { pick(&mut self.random, &[1, 4, 20]) * SECOND } else { self.max_latency_ns };
+            let exchange = Exchange { from, operation, keys: s3::keys(&request), store_fault, status: None };
             self.pending.push(Pending { due_ns: now_ns + self.random.below(most_ns), socket, request, exchange });
         }
         if has_ended {
@@ -138,22 +138,22 @@ impl Store {
     pub(crate) fn serve(&mut self, network: &mut Network, now_ns: u64) -> Result<Option<Exchange>> {
         let Some(index) = self.pending.iter().position(|pending| pending.due_ns <= now_ns) else { return Ok(None) };
         let Pending { socket, request, mut exchange, .. } = self.pending.remove(index);
-        if exchange.ailment == Some(Ailment::Silent) {
+        if exchange.store_fault == Some(StoreFault::Silent) {
             return Ok(Some(exchange));
         }
-        let mut response = self.answer(&request, exchange.ailment, now_ns)?;
+        let mut response = self.answer(&request, exchange.store_fault, now_ns)?;
         let (whole, body_len) = (response.encode(&request), response.body.len() as u64);
         let has_content = response.status < 300 && body_len > 0;
-        let (bytes, hangs_up) = match exchange.ailment {
-            Some(Ailment::Down | Ailment::LostAnswers) if self.random.one_in(3) => (Vec::new(), true),
-            Some(Ailment::ShortReads) if has_content && self.random.one_in(2) => {
+        let (bytes, hangs_up) = match exchange.store_fault {
+            Some(StoreFault::Down | StoreFault::LostAnswers) if self.random.one_in(3) => (Vec::new(), true),
+            Some(StoreFault::ShortReads) if has_content && self.random.one_in(2) => {
                 (whole[..whole.len() - 1 - self.random.below(body_len) as usize].to_vec(), true)
             }
-            Some(Ailment::ShortReads) if has_content => {
+            Some(StoreFault::ShortReads) if has_content => {
                 response.body.truncate(self.random.below(body_len) as usize);
                 (response.encode(&request), false)
             }
-            Some(Ailment::FlippedBits) if has_content => {
+            Some(StoreFault::FlippedBits) if has_content => {
                 response.body[self.random.below(body_len) as usize] ^= 1 << self.random.below(8);
                 (response.encode(&request), false)
             }
@@ -167,19 +167,19 @@ impl Store {
         Ok(Some(exchange))
     }
 
-    fn answer(&mut self, request: &Request, ailment: Option<Ailment>, now_ns: u64) -> Result<Response> {
-        match ailment {
-            Some(Ailment::Down) if self.random.one_in(4) => Ok(error(400, "ExpiredToken")),
-            Some(Ailment::Down) => Ok(error(503, "SlowDown")),
-            Some(Ailment::NoDeletes) => Ok(error(403, "AccessDenied")),
-            Some(Ailment::LostAnswers) => self.bucket.answer(request, now_ns).map(|_| error(500, "InternalError")),
-            Some(Ailment::LostWrites) => self.bucket.clone().answer(request, now_ns),
-            Some(Ailment::FalseNotFound) if Operation::of(request)? == Operation::List => {
+    fn answer(&mut self, request: &Request, store_fault: Option<StoreFault>, now_ns: u64) -> Result<Response> {
+        match store_fault {
+            Some(StoreFault::Down) if self.random.one_in(4) => Ok(error(400, "ExpiredToken")),
+            Some(StoreFault::Down) => Ok(error(503, "SlowDown")),
+            Some(StoreFault::NoDeletes) => Ok(error(403, "AccessDenied")),
+            Some(StoreFault::LostAnswers) => self.bucket.answer(request, now_ns).map(|_| error(500, "InternalError")),
+            Some(StoreFault::LostWrites) => self.bucket.clone().answer(request, now_ns),
+            Some(StoreFault::FalseNotFound) if Operation::of(request)? == Operation::List => {
                 let (mut shown, hides_one_in) = (self.bucket.clone(), pick(&mut self.random, &[1, 5]));
                 shown.objects.retain(|_, _| !self.random.one_in(hides_one_in));
                 shown.answer(request, now_ns)
             }
-            Some(Ailment::FalseNotFound) => Ok(error(404, "NoSuchKey")),
+            Some(StoreFault::FalseNotFound) => Ok(error(404, "NoSuchKey")),
             _ => self.bucket.answer(request, now_ns),
         }
     }

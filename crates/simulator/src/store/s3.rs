@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use ottla_wire::internal::Collect;
 
 use super::http::{Request, Response};
-use crate::kernel::WALL_LEAD_NS;
+use crate::kernel::WALL_OFFSET_NS;
 
 /// Far below S3's 1,000 keys, so that pagination is exercised.
 const KEYS_IN_A_PAGE: usize = 100;
@@ -105,7 +105,7 @@ impl Bucket {
             return Ok(error(412, "PreconditionFailed"));
         }
         self.writes += 1;
-        let (tag, modified) = (format!("\"{}\"", self.writes), Timestamp::from_nanosecond((WALL_LEAD_NS + now_ns).into())?);
+        let (tag, modified) = (format!("\"{}\"", self.writes), Timestamp::from_nanosecond((WALL_OFFSET_NS + now_ns).into())?);
         let response = Response::new(200, "").with("ETag", &tag);
         self.objects.insert(key.to_owned(), Object { content: request.body.clone(), modified, tag });
         Ok(response)

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use ottla_sql_cases::{Options, Verdict, run};
+use ottla_sql_cases::{Options, CaseStatus, run};
 
 fn main() -> std::io::Result<ExitCode> {
     let (mut arguments, mut options, mut paths) = (std::env::args().skip(1), Options::default(), Vec::new());
@@ -16,7 +16,7 @@ fn main() -> std::io::Result<ExitCode> {
     }
     let mut out = std::io::stdout();
     let result = run(&paths, &options, &mut |outcome| {
-        if outcome.verdict != Verdict::Passed {
+        if outcome.verdict != CaseStatus::Passed {
             drop(writeln!(out, "{outcome}"));
         }
     });

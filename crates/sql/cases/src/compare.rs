@@ -11,7 +11,7 @@ use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::case::{Record, Window};
 use crate::json::{Getters, Json};
-use crate::records::Observed;
+use crate::records::DecodedRecord;
 
 const TOLERANCE: f64 = 0.000_001;
 
@@ -25,7 +25,7 @@ pub(crate) struct Checks {
 }
 
 /// Returns the first part of the record that is not as expected.
-pub(crate) fn difference(expected: &Record, actual: &Observed, checks: Checks) -> Option<&'static str> {
+pub(crate) fn difference(expected: &Record, actual: &DecodedRecord, checks: Checks) -> Option<&'static str> {
     let timestamp = expected.timestamp.filter(|timestamp| *timestamp != 0 || checks.zero_timestamps);
     let parts = [
         ("key", matches(&expected.key, &actual.key)),
@@ -38,7 +38,7 @@ pub(crate) fn difference(expected: &Record, actual: &Observed, checks: Checks) -
 }
 
 /// Checks the number and the order of a topic's records.
-pub(crate) fn check_topic(topic: &str, expected: &[&Record], actual: &[Observed], checks: Checks) -> Result<(), String> {
+pub(crate) fn check_topic(topic: &str, expected: &[&Record], actual: &[DecodedRecord], checks: Checks) -> Result<(), String> {
     let mut pairs = expected.iter().zip(actual).enumerate();
     let wrong = pairs.find_map(|(index, (expected, actual))| {
         let part = difference(expected, actual, checks)?;
@@ -58,7 +58,7 @@ fn show_expected(record: &Record) -> String {
     show(&record.key.to_string(), record.window, &record.value.to_string(), record.timestamp, &record.headers)
 }
 
-fn show_actual(record: &Observed) -> String {
+fn show_actual(record: &DecodedRecord) -> String {
     let json = |value: &Value| {
         let (mut out, style) = (Vec::new(), Style { decimals: Decimals::Numeric, replace_null_with_default: false, ..Style::default() });
         let written = write_plain(&mut out, &Data::schemaless(value.clone()), style);

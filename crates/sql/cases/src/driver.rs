@@ -7,7 +7,7 @@ use ottla_sql::{Incident, PersistentQuery, ProcessingLog};
 use ottla_streams::{RawRecord, TestDriver};
 use ottla_wire::common::clock::SystemClock;
 
-use crate::records::Raw;
+use crate::records::TopicRecord;
 
 /// Returns the timestamp of an inserted record that has no ROWTIME.
 pub(crate) fn now() -> i64 {
@@ -45,7 +45,7 @@ impl Driver {
     }
 
     /// Processes a record, and returns what the query has written for it, also to internal topics.
-    pub(crate) fn pipe(&mut self, topic: &str, raw: &Raw) -> Result<Vec<(String, Raw)>, String> {
+    pub(crate) fn pipe(&mut self, topic: &str, raw: &TopicRecord) -> Result<Vec<(String, TopicRecord)>, String> {
         let mut record = RawRecord::new(raw.key.clone().map(Into::into), raw.value.clone().map(Into::into), raw.timestamp);
         record.headers = raw.headers.clone();
         *self.seen.entry(topic.to_owned()).or_default() += 1;
@@ -54,7 +54,7 @@ impl Driver {
         for topic in self.driver.topics() {
             let (records, seen) = (self.driver.records(topic), self.seen.entry(topic.to_owned()).or_default());
             for RawRecord { key, value, timestamp, headers, .. } in records.iter().skip(std::mem::replace(seen, records.len())).cloned() {
-                written.push((topic.to_owned(), Raw { key: key.map(Into::into), value: value.map(Into::into), timestamp, headers }));
+                written.push((topic.to_owned(), TopicRecord { key: key.map(Into::into), value: value.map(Into::into), timestamp, headers }));
             }
         }
         Ok(written)

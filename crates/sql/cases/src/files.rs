@@ -9,9 +9,9 @@ use regex::Regex;
 
 use crate::case::{Case, records};
 use crate::json::Getters;
-use crate::outcome::{Outcome, Summary, Verdict};
+use crate::outcome::{Outcome, Summary, CaseStatus};
 use crate::schedule::{Job, TIME_LIMIT, run_all};
-use crate::world::read_text;
+use crate::test_env::read_text;
 use crate::{local, rest, script};
 
 #[derive(Clone, Debug, Default)]
@@ -60,7 +60,7 @@ pub fn run_files(statements: &Path, inputs: Option<&Path>, outputs: &Path) -> Re
         outputs: read(outputs, "outputs")?,
         ..Case::default()
     };
-    let mut result = Outcome { name: stem(statements), verdict: Verdict::Passed };
+    let mut result = Outcome { name: stem(statements), verdict: CaseStatus::Passed };
     run_all(vec![Job::new(stem(statements), move || local::run(&case))], TIME_LIMIT, &mut |outcome| result = outcome.clone());
     Ok(result)
 }
@@ -116,7 +116,7 @@ fn jobs_of(file: &Path, is_named: bool, options: &Options) -> Result<Vec<Job>, S
         for case in Case::runs(&stem(file), test)? {
             let (name, program) = (case.name.clone(), options.program.clone());
             jobs.push(match case.reason_to_skip() {
-                Some(reason) => Job { name, work: Box::new(|| Verdict::Skipped(reason)) },
+                Some(reason) => Job { name, work: Box::new(|| CaseStatus::Skipped(reason)) },
                 None if is_rest => Job::new(name, move || rest::run(&case, program.as_deref())),
                 None => Job::new(name, move || local::run(&case)),
             });

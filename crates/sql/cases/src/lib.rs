@@ -21,7 +21,7 @@ mod schedule;
 mod script;
 #[cfg(test)]
 mod tests;
-mod world;
+mod test_env;
 
 pub use self::files::{Options, run, run_files};
-pub use self::outcome::{Outcome, Summary, Verdict};
+pub use self::outcome::{Outcome, Summary, CaseStatus};

@@ -14,12 +14,12 @@ use crate::case::Case;
 use crate::compare::{Checks, check_topic};
 use crate::driver::{Driver, now};
 use crate::json::{Getters, Json};
-use crate::messages::says;
+use crate::messages::contains_message;
 use crate::post::{self, KnownTopic};
-use crate::records::{Codec, Raw, layout_of};
-use crate::world::World;
+use crate::records::{Codec, TopicRecord, layout_of};
+use crate::test_env::TestEnv;
 
-enum Stop {
+enum CaseError {
     /// The last statement or a query failed, which a case may expect. Holds the alternative
     /// wordings of the error.
     Error(Vec<String>),
@@ -27,20 +27,20 @@ enum Stop {
     Failure(String),
 }
 
-impl From<String> for Stop {
-    fn from(reason: String) -> Stop {
-        Stop::Failure(reason)
+impl From<String> for CaseError {
+    fn from(reason: String) -> CaseError {
+        CaseError::Failure(reason)
     }
 }
 
 pub(crate) fn run(case: &Case) -> Result<(), String> {
     let expected = case.json.object("expectedException")?;
-    let mut run = Run { case, world: World::of_case(case)?.0, queries: IndexMap::new(), written: BTreeMap::new(), incidents: Vec::new() };
+    let mut run = Run { case, world: TestEnv::of_case(case)?.0, queries: IndexMap::new(), written: BTreeMap::new(), incidents: Vec::new() };
     match (run.statements().and_then(|()| run.queries()), expected) {
-        (Err(Stop::Failure(reason)), _) => Err(reason),
-        (Err(Stop::Error(forms)), None) => Err(forms.into_iter().next().unwrap_or_default()),
-        (Err(Stop::Error(forms)), Some(expected)) if forms.iter().any(|form| check_error(expected, form).is_ok()) => Ok(()),
-        (Err(Stop::Error(forms)), Some(expected)) => check_error(expected, forms.first().map_or("", String::as_str)),
+        (Err(CaseError::Failure(reason)), _) => Err(reason),
+        (Err(CaseError::Error(forms)), None) => Err(forms.into_iter().next().unwrap_or_default()),
+        (Err(CaseError::Error(forms)), Some(expected)) if forms.iter().any(|form| check_error(expected, form).is_ok()) => Ok(()),
+        (Err(CaseError::Error(forms)), Some(expected)) => check_error(expected, forms.first().map_or("", String::as_str)),
         (Ok(()), Some(expected)) => Err(format!("Expected test to throw {expected}")),
         (Ok(()), None) => run.check().map_err(|reason| match run.incidents.first() {
             Some(incident) => format!("{reason}. The processing log begins: {incident}"),
@@ -52,7 +52,7 @@ pub(crate) fn run(case: &Case) -> Result<(), String> {
 /// Matches one message against both the expected Java exception and its cause. Class names are not
 /// checked.
 fn check_error(expected: &Json, error: &str) -> Result<(), String> {
-    match [expected.text("message")?, expected.text("causeMessage")?].into_iter().flatten().find(|part| !says(error, part)) {
+    match [expected.text("message")?, expected.text("causeMessage")?].into_iter().flatten().find(|part| !contains_message(error, part)) {
         Some(part) => Err(format!("Expected an error with \"{part}\" but got \"{error}\"")),
         None => Ok(()),
     }
@@ -60,21 +60,21 @@ fn check_error(expected: &Json, error: &str) -> Result<(), String> {
 
 struct Run<'a> {
     case: &'a Case,
-    world: World,
+    world: TestEnv,
     queries: IndexMap<String, Arc<PersistentQuery>>,
     /// The records of each topic, internal ones too.
-    written: BTreeMap<String, Vec<Raw>>,
+    written: BTreeMap<String, Vec<TopicRecord>>,
     incidents: Vec<String>,
 }
 
 impl Run<'_> {
-    fn statements(&mut self) -> Result<(), Stop> {
+    fn statements(&mut self) -> Result<(), CaseError> {
         let script = self.case.statements.join("\n");
         let mut pieces = split(&script);
         pieces.retain(|piece| !piece.text.is_empty());
         // ksqlDB's errors end with the statement, or for a syntax error the whole script.
         for piece in &pieces {
-            piece.check_syntax(Grammar::Server).map_err(|error| Stop::Error(vec![format!("{error}\nStatement: {script}")]))?;
+            piece.check_syntax(Grammar::Server).map_err(|error| CaseError::Error(vec![format!("{error}\nStatement: {script}")]))?;
         }
         for (number, piece) in (1..).zip(&pieces) {
             let statement = piece.parse(&self.world.engine, Grammar::Server);
@@ -83,8 +83,8 @@ impl Run<'_> {
                     return Err(format!("statement {number} failed: {error}").into());
                 }
                 // ksqlDB reformats a statement before it plans the query.
-                let texts = [Some(piece.text.to_owned()), statement.ok().map(|statement| self.world.engine.spelled_out(&statement))];
-                return Err(Stop::Error(texts.iter().flatten().map(|text| format!("{error}\nStatement: {text}")).collect()));
+                let texts = [Some(piece.text.to_owned()), statement.ok().map(|statement| self.world.engine.canonical_text(&statement))];
+                return Err(CaseError::Error(texts.iter().flatten().map(|text| format!("{error}\nStatement: {text}")).collect()));
             }
         }
         Ok(())
@@ -93,7 +93,7 @@ impl Run<'_> {
     fn statement(&mut self, mut statement: Statement, text: &str) -> SqlResult<()> {
         if let Statement::InsertValues(insert) = &statement {
             let record = self.world.engine.insert_values(insert, &self.case.properties, now())?;
-            let raw = Raw { key: record.key, value: record.value, timestamp: record.timestamp, headers: Vec::new() };
+            let raw = TopicRecord { key: record.key, value: record.value, timestamp: record.timestamp, headers: Vec::new() };
             self.written.entry(record.topic).or_default().push(raw);
             return Ok(());
         }
@@ -104,7 +104,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn queries(&mut self) -> Result<(), Stop> {
+    fn queries(&mut self) -> Result<(), CaseError> {
         let mut inputs = Vec::new();
         for record in &self.case.inputs {
             let layout = layout_of(&self.world.engine, &record.topic)?;
@@ -119,9 +119,9 @@ impl Run<'_> {
             let earlier =
                 others.into_iter().flat_map(|topic| self.written.get(topic).into_iter().flatten().map(move |raw| (topic, raw.clone())));
             let records: Vec<_> = inputs.iter().filter(|(topic, _)| sources.contains(topic)).cloned().chain(earlier).collect();
-            let mut driver = Driver::start(query, true).map_err(|error| Stop::Error(vec![error]))?;
+            let mut driver = Driver::start(query, true).map_err(|error| CaseError::Error(vec![error]))?;
             for (topic, raw) in records {
-                for (topic, raw) in driver.pipe(topic, &raw).map_err(|error| Stop::Error(vec![error]))? {
+                for (topic, raw) in driver.pipe(topic, &raw).map_err(|error| CaseError::Error(vec![error]))? {
                     self.written.entry(topic).or_default().push(raw);
                 }
             }

@@ -11,7 +11,7 @@ const LINKS: [&str; 6] = [
 ];
 
 /// Returns whether `error` contains `expected`, ignoring documentation links.
-pub(crate) fn says(error: &str, expected: &str) -> bool {
+pub(crate) fn contains_message(error: &str, expected: &str) -> bool {
     let words = LINKS.iter().fold(expected.to_owned(), |words, link| words.replace(link, ""));
     error.contains(&words)
 }
@@ -23,7 +23,7 @@ mod tests {
     #[test]
     fn only_the_link_may_be_missing() {
         let expected = "No GROUP BY. See https://cnfl.io/queries for more info.\nAdd EMIT CHANGES";
-        assert!(says("No GROUP BY.\nAdd EMIT CHANGES if you like.", expected));
-        assert!(!says("No GROUP BY.", expected));
+        assert!(contains_message("No GROUP BY.\nAdd EMIT CHANGES if you like.", expected));
+        assert!(!contains_message("No GROUP BY.", expected));
     }
 }

@@ -2,11 +2,11 @@
 
 use std::fmt::{self, Display};
 
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use serde_json::json;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum CaseStatus {
     Passed,
     Failed(String),
     Skipped(String),
@@ -16,26 +16,26 @@ pub enum Verdict {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     pub name: String,
-    pub verdict: Verdict,
+    pub verdict: CaseStatus,
 }
 
 impl Outcome {
     pub fn to_json(&self) -> serde_json::Value {
         match &self.verdict {
-            Verdict::Passed => json!({"name": self.name, "result": "passed"}),
-            Verdict::Failed(reason) => json!({"name": self.name, "result": "failed", "reason": reason}),
-            Verdict::Skipped(reason) => json!({"name": self.name, "result": "skipped", "reason": reason}),
+            CaseStatus::Passed => json!({"name": self.name, "result": "passed"}),
+            CaseStatus::Failed(reason) => json!({"name": self.name, "result": "failed", "reason": reason}),
+            CaseStatus::Skipped(reason) => json!({"name": self.name, "result": "skipped", "reason": reason}),
         }
     }
 }
 
 impl Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = inert::line(&self.name);
+        let name = escape::line(&self.name);
         match &self.verdict {
-            Verdict::Passed => write!(f, "PASS {name}"),
-            Verdict::Failed(reason) => write!(f, "FAIL {name}: {}", inert::line(reason)),
-            Verdict::Skipped(reason) => write!(f, "SKIP {name}: {}", inert::line(reason)),
+            CaseStatus::Passed => write!(f, "PASS {name}"),
+            CaseStatus::Failed(reason) => write!(f, "FAIL {name}: {}", escape::line(reason)),
+            CaseStatus::Skipped(reason) => write!(f, "SKIP {name}: {}", escape::line(reason)),
         }
     }
 }
@@ -52,11 +52,11 @@ impl Summary {
         json!({"passed": self.passed, "failed": self.failed, "skipped": self.skipped})
     }
 
-    pub(crate) fn count(&mut self, verdict: &Verdict) {
+    pub(crate) fn count(&mut self, verdict: &CaseStatus) {
         match verdict {
-            Verdict::Passed => self.passed += 1,
-            Verdict::Failed(_) => self.failed += 1,
-            Verdict::Skipped(_) => self.skipped += 1,
+            CaseStatus::Passed => self.passed += 1,
+            CaseStatus::Failed(_) => self.failed += 1,
+            CaseStatus::Skipped(_) => self.skipped += 1,
         }
     }
 }

@@ -11,7 +11,7 @@ use ottla_data::{BigDecimal, Logical, SchemaRef, Struct, Type, Value};
 use ottla_java::decimal;
 use ottla_serdes::internal::Framed;
 use ottla_sql::{Engine, QueryTopic, Source, WindowType};
-use ottla_sql_formats::internal::{Physical, fit, message_name, options_of, unregistered_schema};
+use ottla_sql_formats::internal::{SchemaCodec, fit, message_name, options_of, unregistered_schema};
 use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, SchemaType, StoredSchema, subject};
 use ottla_sql_language::{Column, SqlType, double_text};
 use ottla_wire::internal::java::number::parse_double;
@@ -21,14 +21,14 @@ use crate::case::{Record, Window};
 use crate::json::{Getters, Json};
 
 #[derive(Clone, Debug)]
-pub(crate) struct Raw {
+pub(crate) struct TopicRecord {
     pub(crate) key: Option<Vec<u8>>,
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) timestamp: i64,
     pub(crate) headers: Vec<RecordHeader>,
 }
 
-pub(crate) struct Observed {
+pub(crate) struct DecodedRecord {
     pub(crate) key: Value,
     pub(crate) window: Option<Window>,
     pub(crate) value: Value,
@@ -67,7 +67,7 @@ pub(crate) struct Codec<'a> {
 }
 
 impl Codec<'_> {
-    pub(crate) fn write(self, record: &Record) -> Result<Raw, String> {
+    pub(crate) fn write(self, record: &Record) -> Result<TopicRecord, String> {
         let write = |part: Part, json| {
             self.bytes(part, json).map_err(|reason| format!("cannot write the {} {json} to '{}': {reason}", part.name(), record.topic))
         };
@@ -81,7 +81,7 @@ impl Codec<'_> {
             (_, Some(_), None) => return Err(format!("an input of '{}' needs a window", record.topic)),
             (_, None, Some(_)) => return Err(format!("an input of '{}' has a window, and its source has none", record.topic)),
         }
-        Ok(Raw {
+        Ok(TopicRecord {
             key,
             value: write(Part::Value, &record.value)?,
             timestamp: record.timestamp.unwrap_or(0),
@@ -89,14 +89,14 @@ impl Codec<'_> {
         })
     }
 
-    pub(crate) fn read(self, raw: &Raw) -> Result<Observed, String> {
+    pub(crate) fn read(self, raw: &TopicRecord) -> Result<DecodedRecord, String> {
         let read = |part: Part, bytes: Option<&[u8]>| {
             let value = bytes.map_or(Ok(Value::Null), |bytes| self.value(part, bytes));
             value.map_err(|reason| format!("cannot read a {} of '{}': {reason}", part.name(), self.layout.name))
         };
         let (key, window) = raw.key.as_deref().map(|key| split_window(self.layout, key)).transpose()?.unzip();
         let (key, value) = (read(Part::Key, key)?, read(Part::Value, raw.value.as_deref())?);
-        Ok(Observed { key, window: window.flatten(), value, timestamp: raw.timestamp, headers: raw.headers.clone() })
+        Ok(DecodedRecord { key, window: window.flatten(), value, timestamp: raw.timestamp, headers: raw.headers.clone() })
     }
 
     fn format(&self, part: Part) -> (&FormatSpec, Vec<Column>) {
@@ -124,7 +124,7 @@ impl Codec<'_> {
                     Format::ProtobufNoSr => unregistered_schema(spec, &columns).map_err(|error| error.message)?,
                     _ => self.registry.latest(&subject).map_err(text_of)?.ok_or_else(|| format!("the subject {subject} has no schema"))?,
                 };
-                let physical = Physical::named(&stored, message_name(spec), options(spec)).map_err(text_of)?;
+                let physical = SchemaCodec::named(&stored, message_name(spec), options(spec)).map_err(text_of)?;
                 let mut bytes = if format.uses_registry() { physical.prefix().to_vec() } else { Vec::new() };
                 physical.write(&to_connect(json, physical.schema().ok_or("its schema has no type")?)?, &mut bytes).map_err(text_of)?;
                 bytes
@@ -135,7 +135,7 @@ impl Codec<'_> {
     fn value(self, part: Part, bytes: &[u8]) -> Result<Value, String> {
         let (spec, columns) = self.format(part);
         let size = |_| format!("it has {} bytes", bytes.len());
-        let read = |stored: &StoredSchema, path: &[i32], data| Physical::at(stored, path, options(spec))?.read(data);
+        let read = |stored: &StoredSchema, path: &[i32], data| SchemaCodec::at(stored, path, options(spec))?.read(data);
         Ok(match (spec.format, columns.first().map(|column| &column.sql_type)) {
             (Format::None, _) => Value::Null,
             (Format::Json, _) => self.of_json(&crate::json::parse(str::from_utf8(bytes).map_err(text_of)?)?)?,

@@ -4,22 +4,22 @@ use std::collections::VecDeque;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use crate::outcome::{Outcome, Summary, Verdict};
+use crate::outcome::{Outcome, Summary, CaseStatus};
 
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// A case over HTTP mostly waits, so more of them run than a small machine has cores.
-const AT_ONCE: usize = 4;
+const CONCURRENCY: usize = 4;
 /// The same as the main thread's stack.
 const STACK_BYTES: usize = 8 << 20;
 
 pub(crate) struct Job {
     pub(crate) name: String,
-    pub(crate) work: Box<dyn FnOnce() -> Verdict + Send>,
+    pub(crate) work: Box<dyn FnOnce() -> CaseStatus + Send>,
 }
 
 impl Job {
     pub(crate) fn new(name: String, check: impl FnOnce() -> Result<(), String> + Send + 'static) -> Job {
-        Job { name, work: Box::new(move || check().map_or_else(Verdict::Failed, |()| Verdict::Passed)) }
+        Job { name, work: Box::new(move || check().map_or_else(CaseStatus::Failed, |()| CaseStatus::Passed)) }
     }
 }
 
@@ -27,24 +27,24 @@ impl Job {
 pub(crate) fn run_all(jobs: Vec<Job>, limit: Duration, report: &mut dyn FnMut(&Outcome)) -> Summary {
     let (mut jobs, mut running, mut summary) = (jobs.into_iter(), VecDeque::new(), Summary::default());
     loop {
-        running.extend(jobs.by_ref().take(AT_ONCE - running.len()).map(|job| (job.name, Instant::now() + limit, start(job.work))));
+        running.extend(jobs.by_ref().take(CONCURRENCY - running.len()).map(|job| (job.name, Instant::now() + limit, start(job.work))));
         let Some((name, deadline, result)) = running.pop_front() else { return summary };
         let verdict = match result.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
             Ok(verdict) => verdict,
-            Err(RecvTimeoutError::Timeout) => Verdict::Failed(format!("it has not ended after {} s", limit.as_secs())),
-            Err(RecvTimeoutError::Disconnected) => Verdict::Failed("its thread could not start".to_owned()),
+            Err(RecvTimeoutError::Timeout) => CaseStatus::Failed(format!("it has not ended after {} s", limit.as_secs())),
+            Err(RecvTimeoutError::Disconnected) => CaseStatus::Failed("its thread could not start".to_owned()),
         };
         summary.count(&verdict);
         report(&Outcome { name, verdict });
     }
 }
 
-fn start(work: Box<dyn FnOnce() -> Verdict + Send>) -> Receiver<Verdict> {
+fn start(work: Box<dyn FnOnce() -> CaseStatus + Send>) -> Receiver<CaseStatus> {
     let (sender, result) = mpsc::channel();
     let run = move || {
         let verdict = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|panic| {
             let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-            Verdict::Failed(format!("it panicked: {}", message.unwrap_or("without a message")))
+            CaseStatus::Failed(format!("it panicked: {}", message.unwrap_or("without a message")))
         });
         drop(sender.send(verdict));
     };

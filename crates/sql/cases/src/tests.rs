@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::{Options, Outcome, Verdict, run, run_files};
+use crate::{Options, Outcome, CaseStatus, run, run_files};
 
 fn outcomes(paths: &[PathBuf], options: &Options) -> Result<Vec<Outcome>, String> {
     let mut all = Vec::new();
@@ -18,18 +18,18 @@ fn outcomes_of(name: &str, text: &str) -> Result<Vec<Outcome>, String> {
 /// Checks that the file passes, and that each replacement makes it fail for its reason.
 #[track_caller]
 fn assert_sensitive(name: &str, text: &str, mistakes: &[(&str, &str, &str)]) {
-    assert_eq!(outcomes_of(name, text).unwrap()[0].verdict, Verdict::Passed);
+    assert_eq!(outcomes_of(name, text).unwrap()[0].verdict, CaseStatus::Passed);
     for (right, wrong, reason) in mistakes {
         assert!(text.contains(right), "{right}");
         let outcome = outcomes_of(name, &text.replacen(right, wrong, 1)).unwrap().remove(0);
-        assert!(matches!(&outcome.verdict, Verdict::Failed(own) if own.contains(reason)), "with {wrong}: {outcome}");
+        assert!(matches!(&outcome.verdict, CaseStatus::Failed(own) if own.contains(reason)), "with {wrong}: {outcome}");
     }
 }
 
 #[test]
 fn the_golden_cases_pass() {
     let all = outcomes(&[Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/golden/sql")], &Options::default()).unwrap();
-    let others: Vec<String> = all.iter().filter(|outcome| outcome.verdict != Verdict::Passed).map(Outcome::to_string).collect();
+    let others: Vec<String> = all.iter().filter(|outcome| outcome.verdict != CaseStatus::Passed).map(Outcome::to_string).collect();
     assert!(others.is_empty(), "{}", others.join("\n"));
 }
 
@@ -141,7 +141,7 @@ fn a_file_without_readable_cases_is_an_error_and_not_a_success() {
 }
 
 #[test]
-fn three_files_are_one_case_however_they_were_saved() {
+fn three_file_case_is_read_in_any_encoding() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, bytes: &[u8]| {
         std::fs::write(folder.path().join(name), bytes).unwrap();
@@ -153,7 +153,7 @@ fn three_files_are_one_case_however_they_were_saved() {
     let inputs = file("i.json", "\u{feff}{\"inputs\": [{\"topic\": \"a\", \"value\": {\"b\": 1}}]}".as_bytes());
     for (sum, passes) in [(2, true), (3, false)] {
         let outputs = file("o.json", format!(r#"{{"outputs": [{{"topic": "C", "value": {{"D": {sum}}}}}]}}"#).as_bytes());
-        assert_eq!(run_files(&statements, Some(&inputs), &outputs).unwrap().verdict == Verdict::Passed, passes);
+        assert_eq!(run_files(&statements, Some(&inputs), &outputs).unwrap().verdict == CaseStatus::Passed, passes);
     }
     assert!(run_files(&statements, None, &inputs).unwrap_err().contains("the field 'outputs' is missing"));
 }

@@ -11,11 +11,11 @@ use ottla_sql_topics::{AnyType, for_topics, is_ad_hoc, sources_in, terminated};
 
 use crate::direct::Direct;
 use crate::options::{DIRECT_FLAGS, REMOTE_FLAGS};
-use crate::refusal;
+use crate::diagnostic;
 use crate::remote::Remote;
 use crate::screen::Screen;
 
-const WAY_TO_TOPICS: &str = "Without a server, a query on topics may use all of standard SQL: ottla sql -b HOST:PORT";
+const DIRECT_HINT: &str = "Without a server, a query on topics may use all of standard SQL: ottla sql -b HOST:PORT";
 
 pub(crate) enum Backend {
     Remote(Remote),
@@ -40,7 +40,7 @@ impl Backend {
         if direct.is_none() && (url.is_some() || wants_server || !names_brokers) {
             let mut server = Remote::new(session, options, url.as_deref().unwrap_or(&format!("localhost:{DEFAULT_PORT}")))?;
             let is_named = url.is_some() || wants_server;
-            if is_named || server.is_there().await {
+            if is_named || server.is_reachable().await {
                 server.found_with = (!is_named && !options.has("as-ksql")).then(|| Box::new(options.clone()));
                 return Ok(Backend::Remote(server));
             }
@@ -60,7 +60,7 @@ impl Backend {
 
     /// Returns a direct backend with the server's columns, as a fallback for a query that an
     /// auto-detected server rejected.
-    pub(crate) async fn stand_in_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
+    pub(crate) async fn fallback_for(&self, session: &mut Session, statement: &str) -> Option<Backend> {
         let Backend::Remote(server) = self else { return None };
         let options = server.found_with.as_ref().filter(|_| is_ad_hoc(statement))?;
         let (catalog, mut direct) = (server.catalog().await.ok()?, Direct::connect(session, options).await.ok()?);
@@ -80,7 +80,7 @@ impl Backend {
             _ if !is_ad_hoc(statement) => as_ksql(),
             Backend::Direct(_) => as_standard(),
             _ if self.is_undecided() => as_ksql().or_else(|_| as_standard()),
-            Backend::Remote(_) => as_ksql().map_err(|error| with_way_to_topics(error, statement)),
+            Backend::Remote(_) => as_ksql().map_err(|error| with_direct_hint(error, statement)),
         }
     }
 
@@ -120,7 +120,7 @@ impl Backend {
         match self {
             Backend::Remote(server) => match server.execute(screen, statement, properties).await.map_err(anyhow::Error::downcast) {
                 Ok(()) => Ok(true),
-                Err(Ok(refusal)) => Err(with_way_to_topics(refusal, statement).into()),
+                Err(Ok(refusal)) => Err(with_direct_hint(refusal, statement).into()),
                 Err(Err(failure)) => Err(failure),
             },
             Backend::Direct(direct) => direct.execute(screen, statement, properties).await,
@@ -129,7 +129,7 @@ impl Backend {
 }
 
 /// Suggests a direct query: a server knows only declared sources and ksqlDB's dialect.
-fn with_way_to_topics(mut error: SqlError, statement: &str) -> SqlError {
+fn with_direct_hint(mut error: SqlError, statement: &str) -> SqlError {
     let first_line = error.message.lines().next().unwrap_or_default();
     let is_limit =
         ["Syntax Error", "Pull queries don't support", "Can't find any functions"].iter().any(|words| first_line.contains(words));
@@ -137,7 +137,7 @@ fn with_way_to_topics(mut error: SqlError, statement: &str) -> SqlError {
         let advice = "does not exist. Declare it with CREATE STREAM, or query the topic without the server: ottla sql -b HOST:PORT";
         error.message = error.message.replacen("does not exist.", advice, 1);
     } else if is_limit && is_ad_hoc(statement) && parse_query(statement, &AnyType).is_ok() {
-        refusal::add_line(&mut error, WAY_TO_TOPICS);
+        diagnostic::add_line(&mut error, DIRECT_HINT);
     }
     error
 }

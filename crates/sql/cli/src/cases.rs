@@ -7,8 +7,8 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_sql_cases::{Outcome, Verdict};
-use ottla_wire::common::inert;
+use ottla_sql_cases::{Outcome, CaseStatus};
+use ottla_wire::common::escape;
 
 pub(crate) fn run(session: &mut Session, options: &Options, paths: &[String]) -> anyhow::Result<Exit> {
     options.only_with("inputs", &["outputs"])?;
@@ -18,7 +18,7 @@ pub(crate) fn run(session: &mut Session, options: &Options, paths: &[String]) ->
         let [statements] = paths else { return Err(Usage::new("--outputs goes with one file of statements").into()) };
         ottla_sql_cases::run_files(Path::new(statements), options.value("inputs")?.map(Path::new), Path::new(outputs)).map(|outcome| {
             written = print(session, &outcome, is_ksql, true);
-            matches!(outcome.verdict, Verdict::Failed(_))
+            matches!(outcome.verdict, CaseStatus::Failed(_))
         })
     } else {
         let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
@@ -48,12 +48,12 @@ fn print(session: &mut Session, outcome: &Outcome, is_ksql: bool, is_alone: bool
     let out = &mut session.out;
     match &outcome.verdict {
         _ if is_json => writeln!(out, "{}", outcome.to_json())?,
-        Verdict::Passed if is_ksql => writeln!(out, "\t >>> Test passed!")?,
-        Verdict::Failed(reason) if is_ksql && is_alone => writeln!(out, "\t>>>>> Test failed: {}", inert::line(reason))?,
-        Verdict::Failed(reason) if is_ksql => {
-            writeln!(out, "\t>>>>> Test failed: {}: {}", inert::line(&outcome.name), inert::line(reason))?
+        CaseStatus::Passed if is_ksql => writeln!(out, "\t >>> Test passed!")?,
+        CaseStatus::Failed(reason) if is_ksql && is_alone => writeln!(out, "\t>>>>> Test failed: {}", escape::line(reason))?,
+        CaseStatus::Failed(reason) if is_ksql => {
+            writeln!(out, "\t>>>>> Test failed: {}: {}", escape::line(&outcome.name), escape::line(reason))?
         }
-        Verdict::Passed if !is_alone => {}
+        CaseStatus::Passed if !is_alone => {}
         _ => writeln!(out, "{outcome}")?,
     }
     out.flush()

@@ -5,7 +5,7 @@ use ottla_cli::output::{GAP, Tone, paint, pieces, printable};
 use unicode_width::UnicodeWidthStr;
 
 /// The minimum column width. If the columns still do not fit, each is printed on its own line.
-const NARROWEST: usize = 8;
+const MIN_WIDTH: usize = 8;
 
 /// A table whose rows come in batches. It repeats its heading when its columns have to change.
 pub(crate) struct Grid {
@@ -29,8 +29,8 @@ impl Grid {
             self.wanted.iter().zip(&self.is_numeric).map(move |(wanted, is_numeric)| if *is_numeric { *wanted } else { cap.min(*wanted) })
         };
         let fits = |cap: &usize| capped(*cap).map(|width| width + GAP).sum::<usize>() <= limit.saturating_add(GAP);
-        let widest = self.wanted.iter().copied().max().unwrap_or(0).min(limit).max(NARROWEST);
-        (NARROWEST..=widest).rev().find(fits).map(|cap| capped(cap).collect())
+        let widest = self.wanted.iter().copied().max().unwrap_or(0).min(limit).max(MIN_WIDTH);
+        (MIN_WIDTH..=widest).rev().find(fits).map(|cap| capped(cap).collect())
     }
 
     pub(crate) fn draw(&mut self, rows: &[Vec<String>], limit: Option<usize>, color: bool) -> String {
@@ -74,7 +74,7 @@ impl Grid {
         let margin = self.headings.iter().map(|heading| heading.width()).max().unwrap_or(0).min(limit / 2) + GAP;
         let mut out = String::new();
         for (heading, cell) in self.headings.iter().zip(row) {
-            let value = pieces(cell, limit.saturating_sub(margin).max(NARROWEST)).join(&format!("\n{}", " ".repeat(margin)));
+            let value = pieces(cell, limit.saturating_sub(margin).max(MIN_WIDTH)).join(&format!("\n{}", " ".repeat(margin)));
             out +=
                 &format!("{}{}{value}\n", paint(heading, Tone::Strong, color), " ".repeat(margin.saturating_sub(heading.width()).max(1)));
         }

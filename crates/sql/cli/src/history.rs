@@ -37,12 +37,12 @@ impl History {
     pub(crate) fn add(&self, typed: &str) -> io::Result<()> {
         let Some(path) = &self.0 else { return Ok(()) };
         path.parent().into_iter().try_for_each(fs::create_dir_all)?;
-        let line = serde_json::Value::from(without_logins(&mask_secrets(typed))).to_string() + "\n";
+        let line = serde_json::Value::from(strip_url_credentials(&mask_secrets(typed))).to_string() + "\n";
         OpenOptions::new().create(true).append(true).mode(0o600).open(path)?.write_all(line.as_bytes())
     }
 }
 
-pub(crate) fn without_logins(text: &str) -> String {
+pub(crate) fn strip_url_credentials(text: &str) -> String {
     let without = |(index, part): (usize, &str)| {
         let authority = part.split(['/', ' ', '\'', '\n']).next().unwrap_or_default();
         part[authority.rfind('@').filter(|_| index > 0).map_or(0, |at| at + 1)..].to_owned()

@@ -18,7 +18,7 @@ mod grid;
 mod history;
 mod options;
 mod prompt;
-mod refusal;
+mod diagnostic;
 mod remote;
 mod screen;
 mod script;
@@ -74,7 +74,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     if !matches!(action, Action::Server(_)) {
         ottla_security::allow_commands();
     }
-    session.limit_waits(options.wait_limit()?);
+    session.set_wait_limit(options.wait_limit()?);
     match action {
         Action::Server(file) => server::run(session, &options, file),
         Action::Test(paths) => cases::run(session, &options, paths),

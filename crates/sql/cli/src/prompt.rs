@@ -25,7 +25,7 @@ use crate::script;
 use crate::shell::Shell;
 
 /// How long tab completion waits for source and column names.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The words after which a stream, a table or a topic is named.
 const BEFORE_SOURCE: [&str; 7] = ["FROM", "JOIN", "DESCRIBE", "INTO", "STREAM", "TABLE", "PRINT"];
 
@@ -37,17 +37,17 @@ const STANDARD_WORDS: &[&str] = &[
     "QUALIFY", "RANGE", "RECURSIVE", "ROW", "ROWS", "TRY_CAST", "UNBOUNDED", "UNION", "UNNEST", "USING", "ZONE",
 ];
 
-struct Assistant<'a> {
+struct EditorHelper<'a> {
     backend: &'a RefCell<Backend>,
     runtime: &'a Runtime,
 }
 
-impl Completer for Assistant<'_> {
+impl Completer for EditorHelper<'_> {
     type Candidate = String;
 
     fn complete(&self, line: &str, position: usize, _: &rustyline::Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
         let backend = self.backend.borrow();
-        let sources = self.runtime.block_on(async { tokio::time::timeout(PATIENCE, backend.sources(line)).await });
+        let sources = self.runtime.block_on(async { tokio::time::timeout(LOOKUP_TIMEOUT, backend.sources(line)).await });
         Ok(completions(line, position, &sources.ok().and_then(Result::ok).unwrap_or_default()))
     }
 }
@@ -82,34 +82,34 @@ pub(crate) fn completions(line: &str, position: usize, sources: &[(String, Vec<S
     (start, offers.map(cased).collect_set().into_iter().collect())
 }
 
-impl Validator for Assistant<'_> {
+impl Validator for EditorHelper<'_> {
     fn validate(&self, typed: &mut ValidationContext) -> rustyline::Result<ValidationResult> {
         Ok(if script::is_complete(typed.input()) { ValidationResult::Valid(None) } else { ValidationResult::Incomplete })
     }
 }
 
-impl Hinter for Assistant<'_> {
+impl Hinter for EditorHelper<'_> {
     type Hint = String;
 }
 
-impl Highlighter for Assistant<'_> {}
-impl Helper for Assistant<'_> {}
+impl Highlighter for EditorHelper<'_> {}
+impl Helper for EditorHelper<'_> {}
 
 pub(crate) fn run(mut shell: Shell, backend: Backend, runtime: Runtime) -> anyhow::Result<Exit> {
     let greeting = runtime.block_on(backend.describe())?;
     if !shell.screen.session.quiet() {
         writeln!(shell.screen.session.err, "{greeting}\nEnd a statement with a semicolon. HELP lists the commands, and Ctrl-D leaves.")?;
     }
-    let result = converse(&mut shell, &RefCell::new(backend), &runtime);
+    let result = run_repl(&mut shell, &RefCell::new(backend), &runtime);
     runtime.shutdown_background();
     result
 }
 
-fn converse(shell: &mut Shell, backend: &RefCell<Backend>, runtime: &Runtime) -> anyhow::Result<Exit> {
+fn run_repl(shell: &mut Shell, backend: &RefCell<Backend>, runtime: &Runtime) -> anyhow::Result<Exit> {
     let config = Config::builder().completion_type(CompletionType::List).max_history_size(ENTRIES)?.build();
     let memory = MemHistory::with_config(&config);
     let mut editor = Editor::with_history(config, memory).context("cannot read from the terminal")?;
-    editor.set_helper(Some(Assistant { backend, runtime }));
+    editor.set_helper(Some(EditorHelper { backend, runtime }));
     let mut history = Some(History::of(shell.screen.session));
     for entry in history.iter().flat_map(History::load) {
         editor.add_history_entry(entry)?;

@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 
 use crate::cell::{self, Cell, member};
 use crate::entities::{self, items, text};
-use crate::refusal;
+use crate::diagnostic;
 use crate::screen::Screen;
 use crate::script::begins_with;
 
@@ -34,7 +34,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The longest row or error.
 const MAX_LINE_BYTES: usize = 256 << 20;
 /// Rows that come within this time of each other are drawn together.
-const LULL: Duration = Duration::from_millis(30);
+const ROW_LINGER: Duration = Duration::from_millis(30);
 
 pub(crate) struct Remote {
     http: HttpClient,
@@ -107,7 +107,7 @@ impl Remote {
     }
 
     /// Returns whether a SQL server responds, even with an authentication error.
-    pub(crate) async fn is_there(&self) -> bool {
+    pub(crate) async fn is_reachable(&self) -> bool {
         let Ok(request) = self.request("/info", None) else { return false };
         let is_ours = |body: &[u8]| {
             serde_json::from_slice::<Value>(body).is_ok_and(|info| info["KsqlServerInfo"].is_object() || info["@type"].is_string())
@@ -138,8 +138,8 @@ impl Remote {
             }
             (_, Some(message)) => {
                 let number = |name: &str| body["place"][name].as_u64().and_then(|number| u32::try_from(number).ok());
-                let place = number("line").zip(number("column")).and_then(|(line, column)| refusal::place_at(statement, line, column));
-                SqlError { message: message.to_owned(), place: place.or_else(|| refusal::place_in(message, statement)) }.into()
+                let place = number("line").zip(number("column")).and_then(|(line, column)| diagnostic::place_at(statement, line, column));
+                SqlError { message: message.to_owned(), place: place.or_else(|| diagnostic::place_in(message, statement)) }.into()
             }
             (_, None) => Failure::new(format!("{} answers with HTTP {status}, and not as a SQL server does", self.url))
                 .advise("check the URL")
@@ -203,7 +203,7 @@ impl Remote {
         }
         let (mut line, mut printed) = (Vec::new(), 0);
         loop {
-            let frame = match tokio::time::timeout(LULL, body.frame()).await {
+            let frame = match tokio::time::timeout(ROW_LINGER, body.frame()).await {
                 Ok(frame) => frame,
                 Err(_) => {
                     // A server sends the end of a row's line only with the next row.

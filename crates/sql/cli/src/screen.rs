@@ -26,10 +26,10 @@ pub(crate) struct Screen<'a> {
     /// `SET CLI COLUMN-WIDTH`, where 0 shares the width evenly.
     pub(crate) column_width: usize,
     pub(crate) row_limit: Option<u64>,
-    rows: Option<Rows>,
+    rows: Option<CurrentResult>,
 }
 
-struct Rows {
+struct CurrentResult {
     names: Vec<String>,
     grid: Grid,
     waiting: Vec<Vec<String>>,
@@ -98,7 +98,7 @@ impl<'a> Screen<'a> {
             _ => {}
         }
         let grid = Grid::new(schema.columns.iter().map(|column| (column.name.to_string(), column.sql_type.is_number())));
-        self.rows = Some(Rows { names, grid, waiting: Vec::new(), count: 0 });
+        self.rows = Some(CurrentResult { names, grid, waiting: Vec::new(), count: 0 });
         Ok(())
     }
 

@@ -9,11 +9,11 @@ use ottla_cli::connect::properties_file;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_cli::terminal::own;
+use ottla_cli::terminal::trusted;
 use ottla_sql::{Properties, session_property};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::standard::is_query;
-use ottla_sql_language::{NoTypes, SqlError, Variables, names_a_secret, parse_statement, substitute};
+use ottla_sql_language::{NoTypes, SqlError, Variables, is_secret_name, parse_statement, substitute};
 use ottla_sql_server::SUBSTITUTION;
 use ottla_sql_topics::is_ad_hoc;
 use serde_json::json;
@@ -23,7 +23,7 @@ use crate::backend::Backend;
 use crate::history::History;
 use crate::screen::Screen;
 use crate::script::{self, COMMANDS, Step, begins_with};
-use crate::{entities, refusal};
+use crate::{entities, diagnostic};
 
 const MAX_NESTING: usize = 16;
 
@@ -75,9 +75,9 @@ impl<'a> Shell<'a> {
             self.screen.end()?;
             match result {
                 Err(error) => return self.fail(&error, &shown, file, line),
-                Ok(Done::Stopped(exit)) => return Ok(exit),
-                Ok(Done::WithGaps) => worst = Exit::FAILURE,
-                Ok(Done::Wholly) => {}
+                Ok(StepOutcome::Stopped(exit)) => return Ok(exit),
+                Ok(StepOutcome::WithGaps) => worst = Exit::FAILURE,
+                Ok(StepOutcome::Complete) => {}
             }
             if self.has_ended {
                 break;
@@ -97,19 +97,19 @@ impl<'a> Shell<'a> {
         };
         let line = line + refused.place.map_or(0, |place| place.line.saturating_sub(1) as usize);
         let origin = file.map(|file| format!("{file}:{line}: ")).unwrap_or_default();
-        write!(session.err, "{origin}{}", refusal::show(refused, statement))?;
+        write!(session.err, "{origin}{}", diagnostic::show(refused, statement))?;
         Ok(Exit::FAILURE)
     }
 
     /// Runs one statement. Sets `shown` to the text that error positions refer to.
-    async fn statement(&mut self, backend: &mut Backend, typed: &str, shown: &mut String) -> anyhow::Result<Done> {
+    async fn statement(&mut self, backend: &mut Backend, typed: &str, shown: &mut String) -> anyhow::Result<StepOutcome> {
         typed.clone_into(shown);
         let substitutes = self.properties.get(SUBSTITUTION).is_none_or(|value| !value.eq_ignore_ascii_case("false"));
         let filled = if substitutes { substitute(typed, &self.variables)? } else { typed.to_owned() };
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
         let mut topics = tokio::select! {
             topics = backend.topics_for(self.screen.session, &filled) => topics,
-            _ = interrupt.recv() => return Ok(Done::Stopped(Exit::INTERRUPTED)),
+            _ = interrupt.recv() => return Ok(StepOutcome::Stopped(Exit::INTERRUPTED)),
         };
         if topics.is_some() {
             self.screen.notice("the server on this machine has no such stream or table, so the answer is from the topic")?;
@@ -121,7 +121,7 @@ impl<'a> Shell<'a> {
             || begins(&["SHOW", "VARIABLES"])
             || begins(&["LIST", "VARIABLES"])
         {
-            return self.of_session(backend, parse_statement(shown, &NoTypes)?).await.map(|()| Done::Wholly);
+            return self.of_session(backend, parse_statement(shown, &NoTypes)?).await.map(|()| StepOutcome::Complete);
         }
         // The server would report the first standard SQL keyword instead of the real typo.
         if backend.is_undecided() && is_ad_hoc(shown) {
@@ -132,40 +132,40 @@ impl<'a> Shell<'a> {
             outcome => return outcome,
         };
         let stand_in = tokio::select! {
-            stand_in = backend.stand_in_for(self.screen.session, shown) => stand_in,
-            _ = interrupt.recv() => return Ok(Done::Stopped(Exit::INTERRUPTED)),
+            stand_in = backend.fallback_for(self.screen.session, shown) => stand_in,
+            _ = interrupt.recv() => return Ok(StepOutcome::Stopped(Exit::INTERRUPTED)),
         };
         let mut stand_in = stand_in.ok_or(refusal)?;
         self.screen.notice("the server on this machine cannot run this query, so it reads the topics with the server's columns")?;
         self.execute(&mut stand_in, shown, &mut interrupt).await
     }
 
-    async fn execute(&mut self, backend: &mut Backend, shown: &str, interrupt: &mut Signal) -> anyhow::Result<Done> {
+    async fn execute(&mut self, backend: &mut Backend, shown: &str, interrupt: &mut Signal) -> anyhow::Result<StepOutcome> {
         let is_print = begins_with(shown, &["PRINT"]);
         let (is_query, has_end) = (is_query(shown) || is_print, is_ad_hoc(shown));
         let limit = self.query_timeout.filter(|_| is_query).unwrap_or(Duration::MAX);
         let done = tokio::select! {
-            is_whole = backend.execute(&mut self.screen, shown, &self.properties) => if is_whole? { Done::Wholly } else { Done::WithGaps },
+            is_whole = backend.execute(&mut self.screen, shown, &self.properties) => if is_whole? { StepOutcome::Complete } else { StepOutcome::WithGaps },
             () = tokio::time::sleep(limit) => if has_end {
                 self.screen.warn("the result is incomplete, because --query-timeout has ended the query")?;
-                Done::WithGaps
+                StepOutcome::WithGaps
             } else {
-                Done::Wholly
+                StepOutcome::Complete
             },
-            _ = interrupt.recv() => Done::Stopped(Exit::INTERRUPTED),
+            _ = interrupt.recv() => StepOutcome::Stopped(Exit::INTERRUPTED),
         };
         match (&done, &*backend) {
             (_, Backend::Remote(_)) if is_query && self.screen.format == Format::Plain => {
                 self.screen.line(if is_print { "Topic printing ceased" } else { "Query terminated" })?;
             }
-            (Done::Stopped(_), Backend::Remote(_)) if !is_query => self.screen.warn("interrupted; the statement may still take effect")?,
+            (StepOutcome::Stopped(_), Backend::Remote(_)) if !is_query => self.screen.warn("interrupted; the statement may still take effect")?,
             _ => {}
         }
         Ok(done)
     }
 
     async fn of_session(&mut self, backend: &Backend, statement: Statement) -> anyhow::Result<()> {
-        let shown = |name: &str, value: &str| if names_a_secret(name) { "[hidden]".to_owned() } else { value.to_owned() };
+        let shown = |name: &str, value: &str| if is_secret_name(name) { "[hidden]".to_owned() } else { value.to_owned() };
         match statement {
             Statement::Set { name, value } => {
                 backend.check_property(&name, &value).await?;
@@ -196,7 +196,7 @@ impl<'a> Shell<'a> {
         Ok(())
     }
 
-    async fn command(&mut self, backend: &mut Backend, name: &str, operand: &str) -> anyhow::Result<Done> {
+    async fn command(&mut self, backend: &mut Backend, name: &str, operand: &str) -> anyhow::Result<StepOutcome> {
         let (screen, upper) = (&mut self.screen, operand.to_ascii_uppercase());
         match (name, &upper.split_whitespace().collect::<Vec<_>>()[..]) {
             ("EXIT" | "QUIT", []) => self.has_ended = true,
@@ -204,7 +204,7 @@ impl<'a> Shell<'a> {
                 screen.line("A statement ends with a semicolon. Tab completes a word, and Ctrl-C ends a query.\n")?;
                 screen.table(&["Command", "Effect"], &COMMANDS.map(|(name, effect)| vec![name.to_owned(), effect.to_owned()]))?;
             }
-            ("CLEAR", []) if screen.session.terminals.stdout => screen.session.out.write_all(own("\x1b[H\x1b[2J").as_bytes())?,
+            ("CLEAR", []) if screen.session.terminals.stdout => screen.session.out.write_all(trusted("\x1b[H\x1b[2J").as_bytes())?,
             ("CLEAR", []) => {}
             ("HISTORY", []) => {
                 History::of(screen.session)
@@ -247,16 +247,16 @@ impl<'a> Shell<'a> {
                 self.nesting += 1;
                 let exit = Box::pin(self.run(backend, &text, Some(operand))).await;
                 self.nesting -= 1;
-                return exit.map(|exit| if exit == Exit::SUCCESS { Done::Wholly } else { Done::Stopped(exit) });
+                return exit.map(|exit| if exit == Exit::SUCCESS { StepOutcome::Complete } else { StepOutcome::Stopped(exit) });
             }
             _ => return Err(Failure::new(format!("{name} cannot be used like this")).advise("HELP lists the commands").into()),
         }
-        Ok(Done::Wholly)
+        Ok(StepOutcome::Complete)
     }
 }
 
-enum Done {
-    Wholly,
+enum StepOutcome {
+    Complete,
     /// The result is incomplete, which has been reported.
     WithGaps,
     /// The steps after it must not run.

@@ -7,9 +7,9 @@ use unicode_width::UnicodeWidthStr;
 
 use crate::cell;
 use crate::grid::{Grid, ksql_heading, ksql_row};
-use crate::history::without_logins;
+use crate::history::strip_url_credentials;
 use crate::prompt::completions;
-use crate::refusal::{place_in, show};
+use crate::diagnostic::{place_in, show};
 use crate::script::{Step, is_complete, steps};
 
 #[test]
@@ -53,7 +53,7 @@ fn an_error_points_at_its_word_and_shows_no_secret() {
         |message: &str, statement: &str| show(&SqlError { message: message.to_owned(), place: place_in(message, statement) }, statement);
     assert_eq!(refuse("line 2:6: no", "SELECT\n'日',\tnope;"), "line 2:6: no\n  '日', nope;\n        ^^^^\n");
     assert_eq!(refuse("Line: 1, Col: 1: no", "SET 'password' = 'x';"), "Line: 1, Col: 1: no\n");
-    assert_eq!(without_logins("server https://ann:p@w@host/a@b 'x@y'"), "server https://host/a@b 'x@y'");
+    assert_eq!(strip_url_credentials("server https://ann:p@w@host/a@b 'x@y'"), "server https://host/a@b 'x@y'");
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_syntax_error_keeps_its_explanation() {
 }
 
 #[test]
-fn completion_knows_where_a_source_stands() {
+fn completion_offers_sources_in_source_positions() {
     let sources = [("app.orders", ["PRICE", "unit price"]), ("USERS", ["PRIDE", "\x1b"])];
     let sources = sources.map(|(name, columns)| (name.to_owned(), columns.map(str::to_owned).to_vec()));
     let offers = |line: &str| completions(&line.replace('|', ""), line.find('|').unwrap(), &sources).1;

@@ -6,17 +6,17 @@ use ottla_sql_language::ast::{Constraint, CreateSource, Identifier, SourceKind, 
 use ottla_sql_language::{Column, Namespace, SqlError, SqlResult};
 
 use crate::command::{Command, VERSION};
-use crate::command::{Facts, SchemaFacts};
+use crate::command::{InferredSchemas, InferredSchema};
 use crate::persistent::PersistentQuery;
 use crate::plan::{Effects, Plan, Registration};
 use crate::source::Source;
-use crate::statements::change::{Change, Situation};
+use crate::statements::change::{Change, StatementEnv};
 use crate::statements::create::{required_topic, stated_columns, stated_format};
 use crate::statements::upgrade::lost;
 use crate::statements::with_clause::{WithClause, of_part};
 use crate::statements::{command_id, decide};
-use crate::switches;
-use crate::topic_settings::{self, Wanted};
+use crate::feature_flags;
+use crate::topic_settings::{self, RequestedTopic};
 use crate::topics::{Topics, existing};
 use crate::wording::{commas, refuse};
 
@@ -27,11 +27,11 @@ const PARTS: [Part; 2] = [Part::Key, Part::Value];
 type Schemas = [Option<Inferred>; 2];
 
 /// Validates a statement. `situation` holds the original text, and no inferred schemas yet.
-pub(crate) fn admit(statement: &Statement, situation: Situation<'_>, topics: &dyn Topics) -> SqlResult<(Plan, Change)> {
-    switches::check_statement(statement, situation.settings, situation.catalog)?;
+pub(crate) fn admit(statement: &Statement, situation: StatementEnv<'_>, topics: &dyn Topics) -> SqlResult<(Plan, Change)> {
+    feature_flags::check_statement(statement, situation.settings, situation.catalog)?;
     let schemas = look_up(statement, situation)?;
     let facts = facts(statement, &schemas)?;
-    let change = decide(statement, Situation { facts: &facts, ..situation })?;
+    let change = decide(statement, StatementEnv { facts: &facts, ..situation })?;
     let (effects, completed) = effects(statement, &change, &schemas, situation, topics).map_err(|error| error.at(change.place))?;
     let command = Command {
         id: command_id(statement),
@@ -44,10 +44,10 @@ pub(crate) fn admit(statement: &Statement, situation: Situation<'_>, topics: &dy
         start: None,
     };
     let (warnings, registry) = (change.warnings.clone(), situation.registry.clone());
-    Ok((Plan { command, warnings, is_needless: change.is_needless, effects, registry, place: change.place }, change))
+    Ok((Plan { command, warnings, is_no_op: change.is_no_op, effects, registry, place: change.place }, change))
 }
 
-fn registry<'a>(situation: Situation<'a>, topic: &str, spec: &FormatSpec) -> SqlResult<&'a dyn SchemaRegistry> {
+fn registry<'a>(situation: StatementEnv<'a>, topic: &str, spec: &FormatSpec) -> SqlResult<&'a dyn SchemaRegistry> {
     let missing = || {
         SqlError::new(format!("Cannot create topic '{topic}' with format {} without configuring 'ksql.schema.registry.url'", spec.format))
     };
@@ -61,7 +61,7 @@ fn part_of(source: &Source, part: Part) -> (&FormatSpec, Vec<Column>) {
     }
 }
 
-fn look_up(statement: &Statement, situation: Situation<'_>) -> SqlResult<Schemas> {
+fn look_up(statement: &Statement, situation: StatementEnv<'_>) -> SqlResult<Schemas> {
     let mut schemas = Schemas::default();
     match statement {
         Statement::CreateSource(create) if create.or_replace || !situation.catalog.metastore.sources.contains_key(&create.name.name) => {
@@ -82,7 +82,7 @@ fn look_up(statement: &Statement, situation: Situation<'_>) -> SqlResult<Schemas
     Ok(schemas)
 }
 
-fn columns_from_registry(create: &CreateSource, part: Part, situation: Situation<'_>) -> SqlResult<Option<Inferred>> {
+fn columns_from_registry(create: &CreateSource, part: Part, situation: StatementEnv<'_>) -> SqlResult<Option<Inferred>> {
     let with = WithClause::of_create(&create.properties, true)?;
     let (topic, spec) = (required_topic(create, with)?, stated_format(create, with, part, situation.settings)?);
     let namespace = if part == Part::Key { Namespace::Key } else { Namespace::Value };
@@ -111,7 +111,7 @@ fn columns_from_registry(create: &CreateSource, part: Part, situation: Situation
 }
 
 /// Looks up the sink schema that a query names by id. It must begin with the query's columns.
-fn named_schema(sink: &Source, part: Part, topic: Option<&str>, situation: Situation<'_>) -> SqlResult<Option<Inferred>> {
+fn named_schema(sink: &Source, part: Part, topic: Option<&str>, situation: StatementEnv<'_>) -> SqlResult<Option<Inferred>> {
     let (spec, columns) = part_of(sink, part);
     if spec.schema_id().is_none() {
         return Ok(None);
@@ -127,19 +127,19 @@ fn named_schema(sink: &Source, part: Part, topic: Option<&str>, situation: Situa
     Ok(Some(inferred))
 }
 
-fn facts(statement: &Statement, schemas: &Schemas) -> SqlResult<Facts> {
+fn facts(statement: &Statement, schemas: &Schemas) -> SqlResult<InferredSchemas> {
     let with = match statement {
         Statement::CreateSource(create) => WithClause::of_create(&create.properties, true)?,
         Statement::CreateAsSelect(create) => WithClause::of_create(&create.properties, false)?,
-        _ => return Ok(Facts::default()),
+        _ => return Ok(InferredSchemas::default()),
     };
-    let of = |part: Part, schema: &Option<Inferred>| -> SqlResult<Option<SchemaFacts>> {
+    let of = |part: Part, schema: &Option<Inferred>| -> SqlResult<Option<InferredSchema>> {
         let Some(schema) = schema else { return Ok(None) };
         let takes_name = with.has(&of_part(part, "SCHEMA_ID")) && with.schema_name(part)?.is_none();
         let columns = schema.columns.iter().map(|column| (column.name.to_string(), column.sql_type.to_string())).collect();
-        Ok(Some(SchemaFacts { columns, full_name: schema.name.clone().filter(|_| takes_name) }))
+        Ok(Some(InferredSchema { columns, full_name: schema.name.clone().filter(|_| takes_name) }))
     };
-    Ok(Facts { key: of(Part::Key, &schemas[0])?, value: of(Part::Value, &schemas[1])? })
+    Ok(InferredSchemas { key: of(Part::Key, &schemas[0])?, value: of(Part::Value, &schemas[1])? })
 }
 
 /// Returns the statement's effects on topics and subjects, and its text with defaults added.
@@ -147,14 +147,14 @@ fn effects(
     statement: &Statement,
     change: &Change,
     schemas: &Schemas,
-    situation: Situation<'_>,
+    situation: StatementEnv<'_>,
     topics: &dyn Topics,
 ) -> SqlResult<(Effects, Option<Statement>)> {
     let mut effects = Effects::default();
     if let Some(query) = change.started.as_ref().filter(|query| query.sink.is_some()) {
         query.sources.iter().try_for_each(|source| existing(topics, &source.topic).map(drop))?;
         change.copartitioned.iter().try_for_each(|pair| pair.check(topics))?;
-        query.sink.iter().try_for_each(|sink| switches::check_writable(&sink.topic, "Cannot write to", situation.settings))?;
+        query.sink.iter().try_for_each(|sink| feature_flags::check_writable(&sink.topic, "Cannot write to", situation.settings))?;
         if situation.catalog.queries.contains_key(&query.id) {
             check_stores(query, situation)?;
         }
@@ -162,13 +162,13 @@ fn effects(
     let mut completed = statement.clone();
     match (&mut completed, &change.put, &change.dropped) {
         (Statement::CreateSource(create), Some(source), _) => {
-            let wanted = Wanted::of(WithClause::of_create(&create.properties, true)?, source, None)?;
+            let wanted = RequestedTopic::of(WithClause::of_create(&create.properties, true)?, source, None)?;
             effects.new_topic = topic_settings::for_declared(create, wanted, topics)?;
             effects.registrations = registrations(source, schemas, situation)?;
             complete(create, source);
         }
         (Statement::CreateAsSelect(create), Some(source), _) => {
-            let wanted = Wanted::of(WithClause::of_create(&create.properties, false)?, source, create.query.window.as_ref())?;
+            let wanted = RequestedTopic::of(WithClause::of_create(&create.properties, false)?, source, create.query.window.as_ref())?;
             let origin = change.started.as_ref().map_or(&source.topic, |query| &query.sources[0].topic);
             effects.new_topic = topic_settings::for_derived(&mut create.properties, wanted, origin, situation.settings, topics)?;
             effects.registrations = registrations(source, schemas, situation)?;
@@ -178,7 +178,7 @@ fn effects(
             return Ok((effects, None));
         }
         (Statement::DropSource { delete_topic: true, .. }, _, Some(source)) => {
-            switches::check_writable(&source.topic, "Cannot delete", situation.settings)?;
+            feature_flags::check_writable(&source.topic, "Cannot delete", situation.settings)?;
             let parts = PARTS.into_iter().filter(|part| part_of(source, *part).0.format.uses_registry()).collect();
             effects.deletion = Some((source.topic.clone(), parts));
             return Ok((effects, None));
@@ -190,7 +190,7 @@ fn effects(
 
 /// Checks that the registry accepts the store schemas, which grow with the source. Otherwise the
 /// upgraded query could write no row.
-fn check_stores(query: &PersistentQuery, situation: Situation<'_>) -> SqlResult<()> {
+fn check_stores(query: &PersistentQuery, situation: StatementEnv<'_>) -> SqlResult<()> {
     for topic in query.internal_topics() {
         let columns: Vec<Column> = topic.schema.value().cloned().collect();
         let Some(schema) = schema_of(&topic.value_format, &columns)? else { continue };
@@ -207,7 +207,7 @@ fn check_stores(query: &PersistentQuery, situation: Situation<'_>) -> SqlResult<
 
 /// A query registers the schemas that it writes. A source on a topic only registers those that are
 /// missing.
-fn registrations(source: &Source, schemas: &Schemas, situation: Situation<'_>) -> SqlResult<Vec<Registration>> {
+fn registrations(source: &Source, schemas: &Schemas, situation: StatementEnv<'_>) -> SqlResult<Vec<Registration>> {
     let mut registrations = Vec::new();
     for (part, inferred) in PARTS.into_iter().zip(schemas) {
         let (spec, columns) = part_of(source, part);

@@ -29,7 +29,7 @@ impl Catalog {
     }
 
     /// The query that came with the CREATE of this source, unless it was terminated.
-    pub(crate) fn maker(&self, name: &str) -> Option<&Arc<PersistentQuery>> {
+    pub(crate) fn creating_query(&self, name: &str) -> Option<&Arc<PersistentQuery>> {
         self.queries.values().find(|query| !query.is_insert && &*query.sink.as_ref().unwrap_or(&query.sources[0]).name == name)
     }
 }

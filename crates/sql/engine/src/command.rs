@@ -25,7 +25,7 @@ pub struct Command {
     /// The value of each property that shapes a plan.
     pub(crate) settings: Properties,
     #[serde(default)]
-    pub(crate) facts: Facts,
+    pub(crate) facts: InferredSchemas,
     /// The server adds it to a command that starts a query. Earlier releases did not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<Start>,
@@ -43,13 +43,13 @@ pub struct Start {
 
 /// The registry's schemas at the time when the statement was accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Facts {
-    pub(crate) key: Option<SchemaFacts>,
-    pub(crate) value: Option<SchemaFacts>,
+pub(crate) struct InferredSchemas {
+    pub(crate) key: Option<InferredSchema>,
+    pub(crate) value: Option<InferredSchema>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SchemaFacts {
+pub(crate) struct InferredSchema {
     /// Names, and types as SQL.
     pub(crate) columns: Vec<(String, String)>,
     /// The name of a schema that the statement gives by its id.

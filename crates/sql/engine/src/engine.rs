@@ -8,9 +8,9 @@ use ottla_sql_language::ast::{Identifier, InsertValues, Query, SourceKind, State
 use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, TypeRegistry, parse_statement};
 
 use crate::admission::admit;
-use crate::analysis::{Analysis, Purpose};
+use crate::analysis::{Analysis, QueryKind};
 use crate::catalog::Catalog;
-use crate::command::{Command, Facts, VERSION};
+use crate::command::{Command, InferredSchemas, VERSION};
 use crate::explain::Explanation;
 use crate::insert::{Inserter, NewRecord};
 use crate::persistent::PersistentQuery;
@@ -21,11 +21,11 @@ use crate::property_map::Properties;
 use crate::pull::{self, PullQuery};
 use crate::source::Source;
 use crate::source_reader::{AdHocSettings, SourceReader};
-use crate::statements::change::{Applied, Change, Situation};
+use crate::statements::change::{Applied, Change, StatementEnv};
 use crate::statements::decide;
-use crate::switches;
+use crate::feature_flags;
 use crate::topics::{Sandbox, Topics};
-use crate::transient::{Surroundings, TransientQuery};
+use crate::transient::{PlanContext, TransientQuery};
 
 /// Streams, tables, types and persistent queries. A clone is cheap and independent.
 #[derive(Clone)]
@@ -81,8 +81,8 @@ impl Engine {
     }
 
     fn admit(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<(Plan, Change)> {
-        let (settings, facts) = (self.settings.in_session(session)?, Facts::default());
-        let situation = Situation {
+        let (settings, facts) = (self.settings.in_session(session)?, InferredSchemas::default());
+        let situation = StatementEnv {
             catalog: &self.catalog,
             settings: &settings,
             overrides: session,
@@ -101,7 +101,7 @@ impl Engine {
         }
         let settings = self.settings.in_replay(command)?;
         let Command { overrides, facts, statement, text, .. } = command;
-        let situation = Situation { catalog: &self.catalog, settings: &settings, overrides, facts, registry: &self.registry, statement };
+        let situation = StatementEnv { catalog: &self.catalog, settings: &settings, overrides, facts, registry: &self.registry, statement };
         let change = decide(&self.parse(text)?, situation)?;
         Ok(change.commit(Arc::make_mut(&mut self.catalog)))
     }
@@ -110,18 +110,18 @@ impl Engine {
     pub fn execute(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<Applied> {
         let plan = self.plan(statement, text, session, topics)?;
         plan.perform(topics)?;
-        let applied = self.apply(&plan.command).inspect_err(|_| plan.take_back(topics))?;
+        let applied = self.apply(&plan.command).inspect_err(|_| plan.roll_back(topics))?;
         plan.clean_up(topics)?;
         Ok(applied)
     }
 
     /// Dry run: plans and applies without registering schemas. Use a clone of the engine to
     /// validate a whole request first.
-    pub fn rehearse(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &Sandbox<'_>) -> SqlResult<Applied> {
+    pub fn dry_run(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &Sandbox<'_>) -> SqlResult<Applied> {
         let plan = self.plan(statement, text, session, topics)?;
         plan.create_topic(topics)?;
         plan.delete_topic(topics)?;
-        self.registry = plan.rehearsed_registry();
+        self.registry = plan.dry_run_registry();
         self.apply(&plan.command)
     }
 
@@ -143,8 +143,8 @@ impl Engine {
 
     pub fn select(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<Select> {
         let settings = self.settings.in_session(session)?;
-        let purpose = if query.is_pull() { Purpose::Pull } else { Purpose::Push };
-        switches::check_query(query, &settings)?;
+        let purpose = if query.is_pull() { QueryKind::Pull } else { QueryKind::Push };
+        feature_flags::check_query(query, &settings)?;
         let analysis = Analysis::of(query, purpose, &self.catalog.metastore)?;
         if query.is_pull() {
             pull::rules::check(query, &analysis, &settings)?;
@@ -152,7 +152,7 @@ impl Engine {
                 return PullQuery::new(query, &analysis, &self.catalog, &settings).map(Select::Pull);
             }
         }
-        let around = Surroundings { catalog: &self.catalog, settings: &settings, registry: &self.registry, topics };
+        let around = PlanContext { catalog: &self.catalog, settings: &settings, registry: &self.registry, topics };
         TransientQuery::new(query, &analysis, purpose, around).map(Select::Transient)
     }
 
@@ -160,13 +160,13 @@ impl Engine {
     /// table can be read, and no row is late.
     pub fn one_off(&self, query: &Query, session: &Properties, topics: &dyn Topics) -> SqlResult<TransientQuery> {
         let settings = self.settings.in_session(session)?;
-        switches::check_query(query, &settings)?;
-        let analysis = Analysis::of(query, Purpose::OneOff, &self.catalog.metastore)?;
+        feature_flags::check_query(query, &settings)?;
+        let analysis = Analysis::of(query, QueryKind::OneOff, &self.catalog.metastore)?;
         TransientQuery::new(
             query,
             &analysis,
-            Purpose::OneOff,
-            Surroundings { catalog: &self.catalog, settings: &settings, registry: &self.registry, topics },
+            QueryKind::OneOff,
+            PlanContext { catalog: &self.catalog, settings: &settings, registry: &self.registry, topics },
         )
     }
 
@@ -177,7 +177,7 @@ impl Engine {
     /// Reads the records of a source for an ad-hoc query. `used` has an entry for each column of the value.
     pub fn reader(&self, source: &Arc<Source>, used: &[bool], session: &Properties) -> SqlResult<SourceReader> {
         let settings = self.settings.in_session(session)?;
-        Ok(SourceReader::new(&Context::new(&settings, Purpose::OneOff, &self.registry).reading(source, true)?, used))
+        Ok(SourceReader::new(&Context::new(&settings, QueryKind::OneOff, &self.registry).reading(source, true)?, used))
     }
 
     /// Adds a source that no statement has made, as the shell does for a topic whose columns it has guessed.

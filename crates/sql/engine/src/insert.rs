@@ -11,7 +11,7 @@ use crate::metastore::Metastore;
 use crate::planner::context::Registry;
 use crate::properties::{INSERT_VALUES, Settings};
 use crate::source::Source;
-use crate::switches::check_writable;
+use crate::feature_flags::check_writable;
 use crate::wording::{commas, noun, refuse};
 
 /// A record to write. Its partition follows from its key by murmur2.

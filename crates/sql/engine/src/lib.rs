@@ -27,15 +27,15 @@ mod processing_log;
 mod properties;
 mod property_map;
 mod pull;
-mod rehearsal;
+mod dry_run;
 mod run;
 mod source;
 mod source_reader;
-mod spelling;
+mod canonical;
 mod statements;
 mod step;
 mod streams_properties;
-mod switches;
+mod feature_flags;
 #[cfg(test)]
 mod tests;
 mod topic_settings;

@@ -14,9 +14,9 @@ use crate::property_map::Properties;
 use crate::run::Builder;
 use crate::run::data::{Key, Values};
 use crate::run::records;
-use crate::run::room::Room;
+use crate::run::state_limit::StateLimit;
 use crate::source::{QueryTopic, Source};
-use crate::step::{Channel, How, Op, Sink, Step};
+use crate::step::{Channel, JoinStrategy, Op, Sink, Step};
 
 pub struct PersistentQuery {
     pub id: String,
@@ -98,10 +98,10 @@ impl PersistentQuery {
     }
 
     /// The size limit of each group's state, if the query ends in an aggregation.
-    fn room(&self) -> Option<Room> {
+    fn room(&self) -> Option<StateLimit> {
         let (Op::Aggregate(aggregation), Some(output)) = (&self.step.origin().op, &self.output) else { return None };
         let changelog = self.topic_of(&aggregation.store, "changelog").name;
-        Some(Room::new(&self.step, (changelog, &aggregation.store), output, &self.streams))
+        Some(StateLimit::new(&self.step, (changelog, &aggregation.store), output, &self.streams))
     }
 
     pub fn is_exactly_once(&self) -> bool {
@@ -158,7 +158,7 @@ impl PersistentQuery {
                     topics.push(QueryTopic { window: step.key.window, ..self.topic_of(&aggregation.store, "changelog") });
                 }
                 Op::Join(joining) => {
-                    if let How::Streams { stores, .. } = &joining.how {
+                    if let JoinStrategy::Streams { stores, .. } = &joining.how {
                         topics.extend(stores.iter().map(|store| self.topic_of(store, "changelog")));
                     }
                 }

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use ottla_sql_formats::{Part, SchemaText, subject};
-use ottla_sql_language::{Place, SqlError, SqlResult};
+use ottla_sql_language::{Span, SqlError, SqlResult};
 use ottla_wire::internal::SharedSort;
 
 use crate::command::Command;
 use crate::planner::context::Registry;
-use crate::rehearsal::Rehearsed;
+use crate::dry_run::DryRunRegistry;
 use crate::topics::{NewTopic, Topics};
 
 pub struct Plan {
     pub command: Command,
     pub warnings: Vec<String>,
-    pub(crate) is_needless: bool,
+    pub(crate) is_no_op: bool,
     pub(crate) effects: Effects,
     pub(crate) registry: Registry,
-    pub(crate) place: Place,
+    pub(crate) place: Span,
 }
 
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl Plan {
     /// True for IF NOT EXISTS of something that exists: there is nothing to perform or store, and
     /// `warnings` says so.
     pub fn is_empty(&self) -> bool {
-        self.is_needless
+        self.is_no_op
     }
 
     pub fn new_topic(&self) -> Option<&str> {
@@ -66,14 +66,14 @@ impl Plan {
         registrations.shared_sort_by_key(|each| (!each.is_new_subject, each.part == Part::Key));
         let outcome = registrations.iter().try_for_each(|each| self.register(each));
         if outcome.is_err() {
-            self.take_back(topics);
+            self.roll_back(topics);
         }
         outcome.map_err(|error| error.at(self.place))
     }
 
     /// Deletes the topic and the subjects that [`Plan::perform`] has made, for a command that could
     /// not be stored.
-    pub fn take_back(&self, topics: &dyn Topics) {
+    pub fn roll_back(&self, topics: &dyn Topics) {
         let subjects = self.effects.registrations.iter().filter(|each| each.is_new_subject).map(|each| subject(&each.topic, each.part));
         let deletions =
             subjects.filter_map(|subject| Some(self.registry.as_ref()?.delete_subject(&subject, false).map_err(|error| error.to_string())));
@@ -101,12 +101,12 @@ impl Plan {
     }
 
     /// The registry as it would be after this plan.
-    pub(crate) fn rehearsed_registry(&self) -> Registry {
+    pub(crate) fn dry_run_registry(&self) -> Registry {
         // A schema given by id may have references, which only the real registry resolves.
         let own = self.effects.registrations.iter().filter(|each| each.id.is_none());
         let registered = own.map(|each| (subject(&each.topic, each.part), Some(each.schema.clone())));
         let deleted = self.effects.deletion.iter().flat_map(|(topic, parts)| parts.iter().map(|part| (subject(topic, *part), None)));
-        Some(Arc::new(Rehearsed { real: self.registry.clone()?, changed: registered.chain(deleted).collect() }))
+        Some(Arc::new(DryRunRegistry { real: self.registry.clone()?, changed: registered.chain(deleted).collect() }))
     }
 
     fn register(&self, registration: &Registration) -> SqlResult<()> {

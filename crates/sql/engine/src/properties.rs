@@ -31,7 +31,7 @@ enum Kind {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Reach {
+enum PropertyScope {
     /// Can be set only in the server config.
     Server,
     /// Affects only the handling of the current request.
@@ -45,12 +45,12 @@ pub(crate) struct Property {
     pub(crate) name: &'static str,
     default: Option<&'static str>,
     kind: Kind,
-    reach: Reach,
+    reach: PropertyScope,
 }
 
 macro_rules! properties {
     ($($constant:ident: $name:literal, $default:expr, $kind:ident, $reach:ident;)*) => {
-        $(pub(crate) const $constant: Property = Property { name: $name, default: $default, kind: Kind::$kind, reach: Reach::$reach };)*
+        $(pub(crate) const $constant: Property = Property { name: $name, default: $default, kind: Kind::$kind, reach: PropertyScope::$reach };)*
         const ALL: &[Property] = &[$($constant),*];
     };
 }
@@ -100,7 +100,7 @@ pub fn default_properties() -> Vec<(&'static str, Option<&'static str>)> {
 /// Refuses a property that a session may not set, or a value that it cannot have.
 pub fn check_property(name: &str, value: &str) -> SqlResult<()> {
     if let Some(property) = find(name) {
-        if property.reach == Reach::Server {
+        if property.reach == PropertyScope::Server {
             return Err(SqlError::new(format!("Cannot override property '{name}': it belongs in the server's properties.")));
         }
         return property.check(value);
@@ -117,7 +117,7 @@ pub fn check_property(name: &str, value: &str) -> SqlResult<()> {
 /// Returns a property's canonical name, or `None` if a session may not set it.
 pub fn session_property(name: &str) -> Option<&str> {
     match find(name) {
-        Some(property) => (property.reach != Reach::Server).then_some(name),
+        Some(property) => (property.reach != PropertyScope::Server).then_some(name),
         None if FUNCTION_PROPERTIES.contains(&name) => Some(name),
         None => streams_name(name).filter(|name| crate::streams_properties::is_known(name)).map(crate::streams_properties::without_client),
     }
@@ -177,7 +177,7 @@ impl Settings {
 
     /// Returns these settings with a session's overrides applied.
     pub(crate) fn in_session(&self, session: &Properties) -> SqlResult<Settings> {
-        self.clone().with(session.iter().filter(|(name, _)| find(name).is_none_or(|property| property.reach != Reach::Server)))
+        self.clone().with(session.iter().filter(|(name, _)| find(name).is_none_or(|property| property.reach != PropertyScope::Server)))
     }
 
     /// Returns the settings for replaying a command: its stored ones, plus server settings that do
@@ -192,7 +192,7 @@ impl Settings {
     /// Returns the settings to store in a command. Defaults are included, so that it means the same
     /// on any server and release.
     pub(crate) fn kept(&self) -> Properties {
-        let shaping = ALL.iter().filter(|property| property.reach == Reach::Plan).chain([&SERVICE_ID, &PERSISTENT_PREFIX]);
+        let shaping = ALL.iter().filter(|property| property.reach == PropertyScope::Plan).chain([&SERVICE_ID, &PERSISTENT_PREFIX]);
         let shaping = shaping.filter_map(|property| Some((property.name.to_owned(), self.text(*property)?.to_owned())));
         shaping
             .chain(

@@ -7,7 +7,7 @@ use ottla_streams::{BoxError, Format, Unavailable};
 use crate::properties::{LAMBDAS, Settings, THROW_ON_TIMESTAMP};
 use crate::run::data::Key;
 use crate::run::records::key_format;
-use crate::step::{Reading, TimeColumn};
+use crate::step::{SourceStep, TimeColumn};
 
 /// What a session's properties mean to an ad-hoc query.
 #[derive(Clone)]
@@ -43,7 +43,7 @@ pub struct SourceReader {
 
 impl SourceReader {
     /// A column of the value whose entry in `used` is false may be NULL.
-    pub(crate) fn new(reading: &Reading, used: &[bool]) -> SourceReader {
+    pub(crate) fn new(reading: &SourceStep, used: &[bool]) -> SourceReader {
         let mut used = used.to_vec();
         if let Some(time) = reading.time.as_ref().filter(|time| !time.in_key) {
             used[time.index] = true;

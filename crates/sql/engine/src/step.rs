@@ -25,7 +25,7 @@ pub(crate) struct Step {
 
 #[derive(Clone)]
 pub(crate) enum Op {
-    Read(Arc<Reading>),
+    Read(Arc<SourceStep>),
     Filter(Term),
     /// Makes a new key. The row gets each part of it that is not one of its columns already.
     Rekey(Vec<KeyPart>),
@@ -37,7 +37,7 @@ pub(crate) enum Op {
     Explode(Vec<TableFunction>),
     Project(Vec<(Name, Term)>),
     Aggregate(Arc<Aggregation>),
-    Join(Arc<Joining>),
+    Join(Arc<JoinStep>),
 }
 
 impl Op {
@@ -83,7 +83,7 @@ pub(crate) struct Channel {
 }
 
 #[derive(Clone)]
-pub(crate) struct Reading {
+pub(crate) struct SourceStep {
     pub(crate) source: Arc<Source>,
     pub(crate) channel: Channel,
     pub(crate) time: Option<TimeColumn>,
@@ -135,16 +135,16 @@ pub(crate) struct Windowing {
 }
 
 /// A join step. Output columns: the first input's, the second's, then optionally the key.
-pub(crate) struct Joining {
+pub(crate) struct JoinStep {
     /// Never RIGHT, which is LEFT with the inputs swapped.
     pub(crate) kind: JoinKind,
     pub(crate) is_swapped: bool,
-    pub(crate) how: How,
+    pub(crate) how: JoinStrategy,
     /// The position in the row that gets the key, if no column of a source holds it.
     pub(crate) copies_key_to: Option<usize>,
 }
 
-pub(crate) enum How {
+pub(crate) enum JoinStrategy {
     Streams { before: i64, after: i64, grace: Option<i64>, stores: Box<[Channel; 2]> },
     StreamTable,
     Tables,
@@ -164,7 +164,7 @@ impl Step {
         steps
     }
 
-    pub(crate) fn readings(&self) -> std::vec::IntoIter<&Arc<Reading>> {
+    pub(crate) fn readings(&self) -> std::vec::IntoIter<&Arc<SourceStep>> {
         let readings = self.walk().into_iter().filter_map(|step| if let Op::Read(reading) = &step.op { Some(reading) } else { None });
         readings.collect::<Vec<_>>().into_iter()
     }
@@ -191,7 +191,7 @@ impl Step {
             Op::Materialize(_) => return self.inputs[0].as_latest_changes(),
             Op::Read(reading) => {
                 let needs_key = reading.source.schema.key().next().is_some();
-                Op::Read(Arc::new(Reading { from_beginning: false, needs_key, ..Reading::clone(reading) }))
+                Op::Read(Arc::new(SourceStep { from_beginning: false, needs_key, ..SourceStep::clone(reading) }))
             }
             other => other.clone(),
         };
@@ -207,7 +207,7 @@ impl Step {
             parts += match &step.op {
                 Op::Repartition(_) => 1,
                 Op::Aggregate(aggregation) => usize::from(aggregation.repartition.is_some()),
-                Op::Join(joining) => usize::from(matches!(joining.how, How::ForeignKey(_))),
+                Op::Join(joining) => usize::from(matches!(joining.how, JoinStrategy::ForeignKey(_))),
                 _ => 0,
             };
         }

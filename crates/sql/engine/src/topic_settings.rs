@@ -1,7 +1,7 @@
 //! The partitions, replicas and configs of the topic of a new stream or table.
 
 use ottla_sql_language::ast::{CreateSource, Properties, Statement, Window};
-use ottla_sql_language::{Place, SqlError, SqlResult};
+use ottla_sql_language::{Span, SqlError, SqlResult};
 use ottla_wire::common::topic_name;
 
 use crate::properties::{INHERIT_REPLICAS, Settings};
@@ -14,14 +14,14 @@ const WEEK_MS: i64 = 604_800_000;
 /// These limits are lifted on a sink topic, because rows keep their source timestamps.
 const TIME_LIMITS: [&str; 2] = ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
 
-pub(crate) struct Wanted<'a> {
+pub(crate) struct RequestedTopic<'a> {
     source: &'a Source,
     partitions: Option<i32>,
     replicas: Option<i16>,
     retention_ms: Option<i64>,
     /// The RETENTION of a window, which the topic must at least have.
-    least_retention_ms: Option<i64>,
-    place: Place,
+    min_retention_ms: Option<i64>,
+    place: Span,
 }
 
 /// A statement may repeat the policy that it gets anyway, as the one that DESCRIBE prints does.
@@ -53,15 +53,15 @@ fn stated_retention(with: WithClause<'_>, source: &Source) -> SqlResult<Option<i
     refuse(with.place("RETENTION_MS"), message)
 }
 
-impl<'a> Wanted<'a> {
-    pub(crate) fn of(with: WithClause<'_>, source: &'a Source, window: Option<&Window>) -> SqlResult<Wanted<'a>> {
+impl<'a> RequestedTopic<'a> {
+    pub(crate) fn of(with: WithClause<'_>, source: &'a Source, window: Option<&Window>) -> SqlResult<RequestedTopic<'a>> {
         check_cleanup_policy(with, source)?;
         let (place, retention_ms) = (with.place("KAFKA_TOPIC"), stated_retention(with, source)?);
         topic_name::validate(&source.topic)
             .map_err(|problem| SqlError::new(format!("{problem}. Name another with KAFKA_TOPIC.")).at(place))?;
-        let least_retention_ms = window.and_then(|window| window.retention).map(|retention| retention.millis());
+        let min_retention_ms = window.and_then(|window| window.retention).map(|retention| retention.millis());
         let replicas = with.number("REPLICAS", -1)?.filter(|replicas| *replicas != -1);
-        Ok(Wanted { source, partitions: with.number("PARTITIONS", 1)?, replicas, retention_ms, least_retention_ms, place })
+        Ok(RequestedTopic { source, partitions: with.number("PARTITIONS", 1)?, replicas, retention_ms, min_retention_ms, place })
     }
 
     fn check_against(&self, actual: TopicInfo) -> SqlResult<()> {
@@ -92,7 +92,7 @@ impl<'a> Wanted<'a> {
 }
 
 /// The topic to create for a statement without a query, if it is missing.
-pub(crate) fn for_declared(create: &CreateSource, mut wanted: Wanted<'_>, topics: &dyn Topics) -> SqlResult<Option<NewTopic>> {
+pub(crate) fn for_declared(create: &CreateSource, mut wanted: RequestedTopic<'_>, topics: &dyn Topics) -> SqlResult<Option<NewTopic>> {
     match (topics.describe(&wanted.source.topic).map_err(SqlError::new)?, wanted.partitions) {
         (Some(actual), _) => wanted.check_against(actual).map(|()| None),
         (None, Some(partitions)) => {
@@ -119,7 +119,7 @@ pub(crate) fn for_declared(create: &CreateSource, mut wanted: Wanted<'_>, topics
 /// topic `origin`, and goes into `properties`.
 pub(crate) fn for_derived(
     properties: &mut Properties,
-    mut wanted: Wanted<'_>,
+    mut wanted: RequestedTopic<'_>,
     origin: &str,
     settings: &Settings,
     topics: &dyn Topics,
@@ -131,7 +131,7 @@ pub(crate) fn for_derived(
     wanted.replicas = wanted.replicas.or(Some(model.replicas).filter(|_| settings.is_on(INHERIT_REPLICAS)));
     let retention = wanted.retention_ms.or(model.retention_ms).unwrap_or(WEEK_MS);
     // -1 keeps records for ever, which is more than any window asks for.
-    let retention = if retention < 0 || actual.is_some() { retention } else { retention.max(wanted.least_retention_ms.unwrap_or(0)) };
+    let retention = if retention < 0 || actual.is_some() { retention } else { retention.max(wanted.min_retention_ms.unwrap_or(0)) };
     wanted.retention_ms = Some(retention);
     properties.set("CLEANUP_POLICY", wanted.source.cleanup_policy());
     properties.set("KAFKA_TOPIC", wanted.source.topic.as_str());

@@ -10,7 +10,7 @@ use ottla_sql_language::{LogicalSchema, ROWOFFSET, ROWPARTITION, Row, SqlResult,
 use ottla_streams::Topology;
 
 use crate::analysis::scope::column_name;
-use crate::analysis::{Analysis, Purpose};
+use crate::analysis::{Analysis, QueryKind};
 use crate::catalog::Catalog;
 use crate::explain::Explanation;
 use crate::planner::context::{Context, Registry};
@@ -67,7 +67,7 @@ fn bytes_of_row(row: &[Value]) -> usize {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Surroundings<'a> {
+pub(crate) struct PlanContext<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) settings: &'a Settings,
     pub(crate) registry: &'a Registry,
@@ -75,7 +75,7 @@ pub(crate) struct Surroundings<'a> {
 }
 
 impl TransientQuery {
-    pub(crate) fn new(query: &Query, analysis: &Analysis, purpose: Purpose, around: Surroundings<'_>) -> SqlResult<TransientQuery> {
+    pub(crate) fn new(query: &Query, analysis: &Analysis, purpose: QueryKind, around: PlanContext<'_>) -> SqlResult<TransientQuery> {
         let settings = around.settings;
         let planned = planner::plan(analysis, &Context::new(settings, purpose, around.registry), None)?;
         let (step, sources) = (&planned.step, planned.step.sources());
@@ -84,7 +84,7 @@ impl TransientQuery {
             .try_for_each(|source| existing(around.topics, &source.topic).map(drop))
             .map_err(|error| error.at(query.from.source.place))?;
         planned.copartitioned.iter().try_for_each(|pair| pair.check(around.topics))?;
-        let is_scalable = purpose == Purpose::Push && is_scalable(query, analysis, around);
+        let is_scalable = purpose == QueryKind::Push && is_scalable(query, analysis, around);
         // A scalable push query shows what is written from now on, also to a table.
         let step = if is_scalable { step.as_latest_changes() } else { step.clone() };
         let streams = settings.for_streams(step.readings().all(|reading| reading.from_beginning));
@@ -93,13 +93,13 @@ impl TransientQuery {
             sources,
             kind: planned.step.kind,
             limit: query.limit,
-            ends: purpose == Purpose::Pull,
+            ends: purpose == QueryKind::Pull,
             is_scalable,
             warnings: planned.warnings,
             repeats_key: planned.repeats_key.into(),
             streams,
             stops_without_time: settings.is_on(THROW_ON_TIMESTAMP),
-            is_one_off: purpose == Purpose::OneOff,
+            is_one_off: purpose == QueryKind::OneOff,
             step: Arc::new(step),
         })
     }
@@ -155,7 +155,7 @@ impl TransientQuery {
     }
 }
 
-fn is_scalable(query: &Query, analysis: &Analysis, around: Surroundings<'_>) -> bool {
+fn is_scalable(query: &Query, analysis: &Analysis, around: PlanContext<'_>) -> bool {
     let mut columns =
         analysis.singles().map(|(expression, _)| expression).chain(&analysis.filter).flat_map(|each| each.walk()).filter_map(column_name);
     around.settings.is_on(SCALABLE_PUSH)

@@ -3,18 +3,18 @@
 use std::fmt::Display;
 
 use ottla_sql_language::ast::SourceKind;
-use ottla_sql_language::{Place, SqlError, SqlResult};
+use ottla_sql_language::{Span, SqlError, SqlResult};
 
 /// Appended to the error for a rejected pull query.
 pub(crate) const PULL_HELP: &str = "\nAdd EMIT CHANGES if you intended to issue a push query.";
 
 /// Returns an error located at `place`.
-pub(crate) fn refuse<T>(place: Place, message: impl Into<String>) -> SqlResult<T> {
+pub(crate) fn refuse<T>(place: Span, message: impl Into<String>) -> SqlResult<T> {
     Err(SqlError::new(message).at(place))
 }
 
 /// Returns an error whose message starts with its line and column.
-pub(crate) fn placed(place: Place, message: impl Display) -> SqlError {
+pub(crate) fn placed(place: Span, message: impl Display) -> SqlError {
     SqlError::new(if place.is_known() { format!("{place}: {message}") } else { message.to_string() }).at(place)
 }
 

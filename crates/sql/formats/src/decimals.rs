@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_column_takes_what_java_scales_without_rounding() {
+    fn accepts_decimals_that_java_rescales_without_rounding() {
         for line in include_str!("../../../../tests/golden/decimals/cases.jsonl").lines() {
             let java = ottla_data::json::read_plain(line.as_bytes()).unwrap();
             let column = |name| java.get(name).and_then(ottla_data::Value::as_str);

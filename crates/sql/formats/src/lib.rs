@@ -27,8 +27,8 @@ pub use ottla_serdes::internal::{Part, Reference, SchemaId, SchemaText};
 
 pub use self::error::{Fault, RecordError, RegistryError};
 pub use self::format::{Format, FormatSpec, Wrapping, avro_key_schema_name, parse_delimiter, property};
-pub use self::guess::{Guess, Interest, Kind, Member, Mixture, Omissions, Projection, Sample, Surprise, guess, is_blank};
-pub use self::json::{Draft, Transcript};
+pub use self::guess::{Guess, UsedFields, Kind, Member, Mixture, Omissions, Projection, Sample, SchemaDrift, guess, is_blank};
+pub use self::json::{RowBuffer, Transcoder};
 pub use self::registry::{HttpRegistry, MemoryRegistry, SchemaRegistry, StoredSchema, subject};
 pub use self::schemas::{Inferred, infer, schema_of};
 pub use self::serde::{Serde, validate};
@@ -36,5 +36,5 @@ pub use self::serde::{Serde, validate};
 /// Internals for the test case runner (schema-based I/O) and the server (decimal rescaling).
 pub mod internal {
     pub use crate::decimals::fit;
-    pub use crate::registered::{Physical, message_name, options_of, unregistered_schema};
+    pub use crate::registered::{SchemaCodec, message_name, options_of, unregistered_schema};
 }

@@ -10,7 +10,7 @@ use ottla_wire::protocol::batch::RecordHeader;
 use crate::delimited::Delimited;
 use crate::error::RecordError;
 use crate::format::{Format, FormatSpec};
-use crate::json::{Json, Transcript};
+use crate::json::{Json, Transcoder};
 use crate::kafka::Kafka;
 use crate::layout::{Input, Layout, listed};
 use crate::registered::{Registered, Unchecked, Unregistered};
@@ -124,7 +124,7 @@ impl Serde {
 
     /// Returns a transcoder to `to`, if both are plain JSON objects. `copies` gives each output
     /// column's input column, if any. `looked_at` marks the inputs to decode.
-    pub fn transcript(&self, to: &Serde, copies: &[Option<usize>], looked_at: &[bool]) -> Option<Transcript> {
+    pub fn transcript(&self, to: &Serde, copies: &[Option<usize>], looked_at: &[bool]) -> Option<Transcoder> {
         self.as_json()?.transcript(to.as_json()?, copies, looked_at)
     }
 

@@ -18,7 +18,7 @@ pub const ROW_TIMEOUT: &str = "ksql.query.row.timeout.ms";
 /// Above this size a row also counts towards the limit of all large rows together.
 pub const LARGE_ROW: usize = 1 << 20;
 /// Steps between clock checks; most rows need none. A call is one step, plus one per KiB.
-const STEPS_BETWEEN_LOOKS: usize = 64;
+const STEPS_PER_CHECK: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OverBudget {
@@ -132,7 +132,7 @@ pub struct Meter {
     /// The size of the values that are alive.
     pub(crate) held: usize,
     steps: usize,
-    first_look: Option<Instant>,
+    first_check: Option<Instant>,
     deadline: Option<Instant>,
     charge: Option<Charge>,
 }
@@ -172,16 +172,16 @@ impl Meter {
     #[inline]
     pub(crate) fn step(&mut self, budget: &Budget, bytes: usize) -> Result<(), OverBudget> {
         self.steps += 1 + (bytes >> 10);
-        if self.steps < STEPS_BETWEEN_LOOKS { Ok(()) } else { self.look_at_clock(budget) }
+        if self.steps < STEPS_PER_CHECK { Ok(()) } else { self.check_clock(budget) }
     }
 
     #[cold]
-    fn look_at_clock(&mut self, budget: &Budget) -> Result<(), OverBudget> {
+    fn check_clock(&mut self, budget: &Budget) -> Result<(), OverBudget> {
         let now = Instant::now();
         if self.deadline.is_some_and(|deadline| now > deadline) {
             return Err(OverBudget::Deadline);
         }
-        if now.duration_since(*self.first_look.get_or_insert(now)) > budget.row_time {
+        if now.duration_since(*self.first_check.get_or_insert(now)) > budget.row_time {
             return Err(OverBudget::RowTime(budget.row_time));
         }
         self.steps = 0;

@@ -9,7 +9,7 @@ use ottla_wire::internal::java::{number, trim};
 
 use crate::arguments::{double, items};
 use crate::failure::{Failure, Outcome, fail};
-use crate::limits::{weigh, weigh_element};
+use crate::limits::{add_size, add_element_size};
 use crate::time::{parse_date, parse_partial_timestamp, parse_time, time_text, timestamp_text};
 use crate::{decimal, java};
 
@@ -47,7 +47,7 @@ pub(crate) fn convert(value: &Value, from: &SqlType, to: &SqlType, mode: Mode) -
     let mut size = 0;
     let mut part = |value: &Value, from: &SqlType, to: &SqlType| -> Outcome {
         let part = convert(value, from, to, mode)?;
-        weigh_element(&part, &mut size).map(|()| part)
+        add_element_size(&part, &mut size).map(|()| part)
     };
     Ok(match (value, from, to) {
         _ if from == to => value.clone(),
@@ -65,7 +65,7 @@ pub(crate) fn convert(value: &Value, from: &SqlType, to: &SqlType, mode: Mode) -
         (Value::Map(entries), SqlType::Map(from_key, from), SqlType::Map(to_key, to)) => {
             let entries = entries.iter().map(|(key, value)| Ok((convert(key, from_key, to_key, mode)?, part(value, from, to)?)));
             let map = Value::Map(Arc::new(entries.collect::<Outcome<_>>()?));
-            weigh(&map, &mut 0)?;
+            add_size(&map, &mut 0)?;
             map
         }
         (Value::Struct(_), _, SqlType::Struct(fields)) => {

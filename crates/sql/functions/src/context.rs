@@ -104,7 +104,7 @@ impl<'a> Context<'a> {
     /// Checks and charges a result, and releases the temporaries created since `before`.
     pub(crate) fn made(&mut self, before: usize, value: Value) -> Outcome {
         let mut size = 0;
-        let fits = limits::weigh(&value, &mut size);
+        let fits = limits::add_size(&value, &mut size);
         self.spend(size).and(fits)?;
         self.make_room(size)?;
         self.meter.held = before + size;

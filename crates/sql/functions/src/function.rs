@@ -29,7 +29,7 @@ pub struct Function {
     pub(crate) overloads: &'static [&'static str],
     pub(crate) body: Body,
     /// Whether the body runs when an argument is NULL. Otherwise the result is NULL.
-    pub(crate) sees_null: bool,
+    pub(crate) accepts_null: bool,
     /// The name in ksqlDB's messages, if it is not in lower case.
     spelling: Option<&'static str>,
 }
@@ -58,11 +58,11 @@ pub(crate) enum Body {
     /// Gets the arguments that are values, and the bodies of those that are lambdas.
     Lambda(fn(Arguments, &[Code], &mut Context) -> Outcome),
     Table(fn(Arguments) -> Outcome<Vec<Value>>),
-    Aggregate(fn(&Setup) -> SqlResult<Folding>),
+    Aggregate(fn(&AggregateSetup) -> SqlResult<AggregateImpl>),
 }
 
 /// The compile-time arguments of an aggregate call.
-pub(crate) struct Setup<'a> {
+pub(crate) struct AggregateSetup<'a> {
     /// The type of the first argument.
     pub(crate) input: &'a SqlType,
     /// The types of the further arguments that come from each row.
@@ -72,15 +72,15 @@ pub(crate) struct Setup<'a> {
 }
 
 #[derive(Clone)]
-pub(crate) struct Folding {
+pub(crate) struct AggregateImpl {
     pub(crate) state_type: SqlType,
     pub(crate) result_type: SqlType,
     pub(crate) fold: Arc<dyn Fold>,
 }
 
-impl Folding {
-    pub(crate) fn of(state_type: SqlType, result_type: SqlType, fold: impl Fold + 'static) -> SqlResult<Folding> {
-        Ok(Folding { state_type, result_type, fold: Arc::new(fold) })
+impl AggregateImpl {
+    pub(crate) fn of(state_type: SqlType, result_type: SqlType, fold: impl Fold + 'static) -> SqlResult<AggregateImpl> {
+        Ok(AggregateImpl { state_type, result_type, fold: Arc::new(fold) })
     }
 }
 
@@ -118,11 +118,11 @@ impl Function {
             Body::Aggregate(_) => FunctionKind::Aggregate,
             _ => FunctionKind::Scalar,
         };
-        Function { name, kind, category, description, overloads, body, sees_null: false, spelling: None }
+        Function { name, kind, category, description, overloads, body, accepts_null: false, spelling: None }
     }
 
-    pub(crate) const fn seeing_null(self) -> Function {
-        Function { sees_null: true, ..self }
+    pub(crate) const fn accepting_null(self) -> Function {
+        Function { accepts_null: true, ..self }
     }
 
     pub(crate) const fn spelled(self, spelling: &'static str) -> Function {

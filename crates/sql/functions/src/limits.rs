@@ -31,21 +31,21 @@ pub(crate) fn check_elements(count: usize) -> Outcome<()> {
 
 /// Adds the size of `value` to `total`, and stops at the limit: elements can share their memory, so
 /// a value that is small in memory may be huge when it is written.
-pub(crate) fn weigh(value: &Value, total: &mut usize) -> Outcome<()> {
+pub(crate) fn add_size(value: &Value, total: &mut usize) -> Outcome<()> {
     match value {
         Value::String(text) => *total += text.len(),
         Value::Bytes(bytes) => *total += bytes.len(),
         Value::Decimal(number) => *total += number.as_bigint_and_scale().0.bits() as usize / 3,
-        Value::Array(items) | Value::Struct(items) => items.iter().try_for_each(|item| weigh_element(item, total))?,
-        Value::Map(entries) => entries.iter().try_for_each(|(key, value)| weigh_element(key, total).and_then(|()| weigh(value, total)))?,
+        Value::Array(items) | Value::Struct(items) => items.iter().try_for_each(|item| add_element_size(item, total))?,
+        Value::Map(entries) => entries.iter().try_for_each(|(key, value)| add_element_size(key, total).and_then(|()| add_size(value, total)))?,
         _ => {}
     }
     check_bytes(*total)
 }
 
-pub(crate) fn weigh_element(value: &Value, total: &mut usize) -> Outcome<()> {
+pub(crate) fn add_element_size(value: &Value, total: &mut usize) -> Outcome<()> {
     *total += ELEMENT_BYTES;
-    weigh(value, total)
+    add_size(value, total)
 }
 
 /// Appends to a string within the size limit.
@@ -80,7 +80,7 @@ pub(crate) fn array(items: impl IntoIterator<Item = Value>) -> Outcome {
 /// Replaces the elements of an aggregate's state, within the size limit.
 pub(crate) fn replace_state(state: &mut Value, items: impl IntoIterator<Item = Value>) -> Outcome<()> {
     let next = Value::array(items);
-    weigh(&next, &mut 0)?;
+    add_size(&next, &mut 0)?;
     *state = next;
     Ok(())
 }

@@ -12,7 +12,7 @@ use ottla_wire::internal::SharedSort;
 use crate::decimal;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Declared {
+pub(crate) enum ParamType {
     Plain(SqlType),
     /// As a return type: wide enough for all arguments declared as `Decimal`.
     Decimal,
@@ -21,29 +21,29 @@ pub(crate) enum Declared {
     Generic(char),
     Any,
     Unit,
-    Array(Box<Declared>),
-    Map(Box<Declared>, Box<Declared>),
+    Array(Box<ParamType>),
+    Map(Box<ParamType>, Box<ParamType>),
     /// `STRUCT<K VARCHAR, V …>`
-    Entry(Box<Declared>),
-    Lambda(Vec<Declared>, Box<Declared>),
+    Entry(Box<ParamType>),
+    Lambda(Vec<ParamType>, Box<ParamType>),
 }
 
 #[derive(Debug)]
 pub(crate) struct Formal {
     pub(crate) name: String,
-    pub(crate) declared: Declared,
+    pub(crate) declared: ParamType,
     pub(crate) is_variadic: bool,
-    pub(crate) refuses_null: bool,
+    pub(crate) rejects_null: bool,
     pub(crate) is_literal: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Signature {
     pub(crate) formals: Vec<Formal>,
-    pub(crate) result: Declared,
+    pub(crate) result: ParamType,
 }
 
-pub(crate) enum Actual {
+pub(crate) enum ArgType {
     Null,
     Unit,
     Lambda(usize),
@@ -67,31 +67,31 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split(is_boundary).map(str::trim).filter(|item| !item.is_empty())
 }
 
-impl Declared {
-    fn parse(text: &str) -> Option<Declared> {
-        let list = |text| items(text).map(Declared::parse).collect::<Option<Vec<_>>>();
+impl ParamType {
+    fn parse(text: &str) -> Option<ParamType> {
+        let list = |text| items(text).map(ParamType::parse).collect::<Option<Vec<_>>>();
         if let Some((inputs, result)) = text.strip_prefix('(').and_then(|text| text.split_once(')')) {
-            return Some(Declared::Lambda(list(inputs)?, Declared::parse(result)?.into()));
+            return Some(ParamType::Lambda(list(inputs)?, ParamType::parse(result)?.into()));
         }
         let (name, inner) = text.strip_suffix('>').and_then(|text| text.split_once('<')).unwrap_or((text, ""));
         Some(match (name, list(inner)?.as_slice()) {
-            ("ARRAY", [item]) => Declared::Array(item.clone().into()),
-            ("ENTRY", [value]) => Declared::Entry(value.clone().into()),
-            ("MAP", [key, value]) => Declared::Map(key.clone().into(), value.clone().into()),
-            ("DECIMAL", _) => Declared::Decimal,
-            ("WHOLE", _) => Declared::WholeDecimal,
-            ("ANY", _) => Declared::Any,
-            ("UNIT", _) => Declared::Unit,
-            _ if name.len() == 1 => Declared::Generic(name.chars().next()?),
-            _ => Declared::Plain(SqlType::primitive(name)?),
+            ("ARRAY", [item]) => ParamType::Array(item.clone().into()),
+            ("ENTRY", [value]) => ParamType::Entry(value.clone().into()),
+            ("MAP", [key, value]) => ParamType::Map(key.clone().into(), value.clone().into()),
+            ("DECIMAL", _) => ParamType::Decimal,
+            ("WHOLE", _) => ParamType::WholeDecimal,
+            ("ANY", _) => ParamType::Any,
+            ("UNIT", _) => ParamType::Unit,
+            _ if name.len() == 1 => ParamType::Generic(name.chars().next()?),
+            _ => ParamType::Plain(SqlType::primitive(name)?),
         })
     }
 
     fn is_generic(&self) -> bool {
         match self {
-            Declared::Generic(_) | Declared::Any | Declared::Lambda(..) => true,
-            Declared::Array(item) => item.is_generic(),
-            Declared::Map(key, value) => key.is_generic() || value.is_generic(),
+            ParamType::Generic(_) | ParamType::Any | ParamType::Lambda(..) => true,
+            ParamType::Array(item) => item.is_generic(),
+            ParamType::Map(key, value) => key.is_generic() || value.is_generic(),
             _ => false,
         }
     }
@@ -100,24 +100,24 @@ impl Declared {
     pub(crate) fn bind(&self, actual: &SqlType, may_cast: bool, bindings: &mut Bindings) -> Option<SqlType> {
         let may_cast = may_cast && !self.is_generic();
         match (self, actual) {
-            (Declared::Any, _) => Some(actual.clone()),
-            (Declared::Generic(name), _) => match bindings.generic(*name) {
+            (ParamType::Any, _) => Some(actual.clone()),
+            (ParamType::Generic(name), _) => match bindings.generic(*name) {
                 Some(bound) => (bound == actual).then(|| actual.clone()),
                 None => {
                     bindings.generics.push((*name, actual.clone()));
                     Some(actual.clone())
                 }
             },
-            (Declared::Array(item), SqlType::Array(actual)) => item.bind(actual, may_cast, bindings).map(SqlType::array),
-            (Declared::Map(key, value), SqlType::Map(actual_key, actual_value)) => {
+            (ParamType::Array(item), SqlType::Array(actual)) => item.bind(actual, may_cast, bindings).map(SqlType::array),
+            (ParamType::Map(key, value), SqlType::Map(actual_key, actual_value)) => {
                 Some(SqlType::map(key.bind(actual_key, may_cast, bindings)?, value.bind(actual_value, may_cast, bindings)?))
             }
-            (Declared::Decimal, SqlType::Integer | SqlType::BigInt) if !may_cast => None,
-            (Declared::Decimal, SqlType::Decimal { .. } | SqlType::Integer | SqlType::BigInt) => {
+            (ParamType::Decimal, SqlType::Integer | SqlType::BigInt) if !may_cast => None,
+            (ParamType::Decimal, SqlType::Decimal { .. } | SqlType::Integer | SqlType::BigInt) => {
                 bindings.decimals.push(actual.clone());
                 decimal::widen(actual, actual).ok()
             }
-            (Declared::Plain(plain), _) => {
+            (ParamType::Plain(plain), _) => {
                 let widens = match plain {
                     SqlType::BigInt => *actual == SqlType::Integer,
                     SqlType::Double => actual.is_number(),
@@ -133,20 +133,20 @@ impl Declared {
     pub(crate) fn resolve(&self, bindings: &Bindings) -> SqlResult<SqlType> {
         let unknown = || SqlError::new(format!("Could not find mapping for generic type: {self}. Cast NULL to the type that you mean."));
         match self {
-            Declared::Plain(plain) => Ok(plain.clone()),
-            Declared::Generic(name) => bindings.generic(*name).cloned().ok_or_else(unknown),
-            Declared::Array(item) => item.resolve(bindings).map(SqlType::array),
-            Declared::Map(key, value) => Ok(SqlType::map(key.resolve(bindings)?, value.resolve(bindings)?)),
-            Declared::Entry(value) => {
+            ParamType::Plain(plain) => Ok(plain.clone()),
+            ParamType::Generic(name) => bindings.generic(*name).cloned().ok_or_else(unknown),
+            ParamType::Array(item) => item.resolve(bindings).map(SqlType::array),
+            ParamType::Map(key, value) => Ok(SqlType::map(key.resolve(bindings)?, value.resolve(bindings)?)),
+            ParamType::Entry(value) => {
                 let field = ottla_sql_language::Field::new;
                 SqlType::structure([field("K", SqlType::String), field("V", value.resolve(bindings)?)])
             }
-            Declared::Decimal => {
+            ParamType::Decimal => {
                 let first = bindings.decimals.first().ok_or_else(unknown)?;
                 bindings.decimals.iter().try_fold(first.clone(), |wide, next| decimal::widen(&wide, next))
             }
-            Declared::WholeDecimal => SqlType::decimal(decimal::digits(&Declared::Decimal.resolve(bindings)?).0.max(1), 0),
-            Declared::Any | Declared::Unit | Declared::Lambda(..) => Err(unknown()),
+            ParamType::WholeDecimal => SqlType::decimal(decimal::digits(&ParamType::Decimal.resolve(bindings)?).0.max(1), 0),
+            ParamType::Any | ParamType::Unit | ParamType::Lambda(..) => Err(unknown()),
         }
     }
 }
@@ -173,13 +173,13 @@ impl Signature {
             let (declared, name) = text.rsplit_once(' ')?;
             Some(Formal {
                 name: name.to_owned(),
-                declared: Declared::parse(declared.trim_end_matches(['.', '!', '=']))?,
+                declared: ParamType::parse(declared.trim_end_matches(['.', '!', '=']))?,
                 is_variadic: declared.ends_with('.'),
-                refuses_null: declared.ends_with('!'),
+                rejects_null: declared.ends_with('!'),
                 is_literal: declared.ends_with('='),
             })
         };
-        Some(Signature { formals: items(formals).map(formal).collect::<Option<_>>()?, result: Declared::parse(result)? })
+        Some(Signature { formals: items(formals).map(formal).collect::<Option<_>>()?, result: ParamType::parse(result)? })
     }
 
     /// Returns the parameter for each of `count` arguments, if the overload accepts that many.
@@ -189,13 +189,13 @@ impl Signature {
         Some(formals.collect::<Vec<_>>()).filter(|formals| formals.len() == count)
     }
 
-    fn takes(&self, actuals: &[Actual], may_cast: bool) -> bool {
+    fn takes(&self, actuals: &[ArgType], may_cast: bool) -> bool {
         let mut bindings = Bindings::default();
-        let fits = |(formal, actual): (&&Formal, &Actual)| match (&formal.declared, actual) {
-            (Declared::Lambda(inputs, _), Actual::Lambda(count)) => inputs.len() == *count,
-            (Declared::Lambda(..), _) => false,
-            (_, Actual::Null) | (Declared::Unit, Actual::Unit) => true,
-            (declared, Actual::Typed(actual)) => declared.bind(actual, may_cast, &mut bindings).is_some(),
+        let fits = |(formal, actual): (&&Formal, &ArgType)| match (&formal.declared, actual) {
+            (ParamType::Lambda(inputs, _), ArgType::Lambda(count)) => inputs.len() == *count,
+            (ParamType::Lambda(..), _) => false,
+            (_, ArgType::Null) | (ParamType::Unit, ArgType::Unit) => true,
+            (declared, ArgType::Typed(actual)) => declared.bind(actual, may_cast, &mut bindings).is_some(),
             _ => false,
         };
         self.formals_for(actuals.len()).is_some_and(|formals| formals.iter().zip(actuals).all(fits))
@@ -209,7 +209,7 @@ impl Signature {
 }
 
 /// Resolves overloads as ksqlDB does: an exact match, or else the only match after casts.
-pub(crate) fn choose<'a>(name: &str, signatures: &'a [Signature], actuals: &[Actual], may_cast: bool) -> SqlResult<&'a Signature> {
+pub(crate) fn choose<'a>(name: &str, signatures: &'a [Signature], actuals: &[ArgType], may_cast: bool) -> SqlResult<&'a Signature> {
     let taking = |may_cast| signatures.iter().filter(|signature| signature.takes(actuals, may_cast)).collect::<Vec<_>>();
     let mut candidates = Some(taking(false)).filter(|exact| !exact.is_empty()).unwrap_or_else(|| taking(may_cast));
     candidates.shared_sort_by_key(|signature| std::cmp::Reverse(signature.rank()));
@@ -233,20 +233,20 @@ pub(crate) fn joined(items: &[impl fmt::Display]) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-impl fmt::Display for Declared {
+impl fmt::Display for ParamType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Declared::Plain(SqlType::Integer) => f.write_str("INT"),
-            Declared::Plain(SqlType::String) => f.write_str("VARCHAR"),
-            Declared::Plain(plain) => plain.fmt(f),
-            Declared::Decimal | Declared::WholeDecimal => f.write_str("DECIMAL"),
-            Declared::Generic(name) => name.fmt(f),
-            Declared::Any => f.write_str("ANY"),
-            Declared::Unit => f.write_str("INTERVAL UNIT"),
-            Declared::Array(item) => write!(f, "ARRAY<{item}>"),
-            Declared::Map(key, value) => write!(f, "MAP<{key}, {value}>"),
-            Declared::Entry(value) => write!(f, "STRUCT<K VARCHAR, V {value}>"),
-            Declared::Lambda(inputs, result) => write!(f, "LAMBDA ({}) => {result}", joined(inputs)),
+            ParamType::Plain(SqlType::Integer) => f.write_str("INT"),
+            ParamType::Plain(SqlType::String) => f.write_str("VARCHAR"),
+            ParamType::Plain(plain) => plain.fmt(f),
+            ParamType::Decimal | ParamType::WholeDecimal => f.write_str("DECIMAL"),
+            ParamType::Generic(name) => name.fmt(f),
+            ParamType::Any => f.write_str("ANY"),
+            ParamType::Unit => f.write_str("INTERVAL UNIT"),
+            ParamType::Array(item) => write!(f, "ARRAY<{item}>"),
+            ParamType::Map(key, value) => write!(f, "MAP<{key}, {value}>"),
+            ParamType::Entry(value) => write!(f, "STRUCT<K VARCHAR, V {value}>"),
+            ParamType::Lambda(inputs, result) => write!(f, "LAMBDA ({}) => {result}", joined(inputs)),
         }
     }
 }
@@ -257,12 +257,12 @@ impl fmt::Display for Formal {
     }
 }
 
-impl fmt::Display for Actual {
+impl fmt::Display for ArgType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Actual::Null | Actual::Unit => f.write_str("null"),
-            Actual::Lambda(_) => f.write_str("LAMBDA"),
-            Actual::Typed(actual) => f.write_str(&actual.to_sql(Quoting::Never)),
+            ArgType::Null | ArgType::Unit => f.write_str("null"),
+            ArgType::Lambda(_) => f.write_str("LAMBDA"),
+            ArgType::Typed(actual) => f.write_str(&actual.to_sql(Quoting::Never)),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// A span of a statement's text. The default means unknown, as for a generated node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Place {
+pub struct Span {
     /// The first byte, counted from the start of the text that was parsed.
     pub start: u32,
     /// The byte after the last.
@@ -15,19 +15,19 @@ pub struct Place {
     pub column: u32,
 }
 
-impl Place {
+impl Span {
     pub fn is_known(self) -> bool {
         self.line != 0
     }
 
     /// The span from the start of this one to the end of `last`.
-    pub fn through(self, last: Place) -> Place {
-        Place { end: last.end.max(self.end), ..self }
+    pub fn through(self, last: Span) -> Span {
+        Span { end: last.end.max(self.end), ..self }
     }
 }
 
 /// Prints `Line: 1, Col: 8`, as ksqlDB does.
-impl fmt::Display for Place {
+impl fmt::Display for Span {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Line: {}, Col: {}", self.line, self.column)
     }
@@ -40,7 +40,7 @@ pub struct SqlError {
     /// Uses ksqlDB's wording where clients match on it.
     pub message: String,
     /// The offending part of the statement.
-    pub place: Option<Place>,
+    pub place: Option<Span>,
 }
 
 pub type SqlResult<T> = Result<T, SqlError>;
@@ -52,7 +52,7 @@ impl SqlError {
 
     /// Sets the span unless there is one: the innermost is the most useful.
     #[must_use]
-    pub fn at(mut self, place: Place) -> Self {
+    pub fn at(mut self, place: Span) -> Self {
         if self.place.is_none() && place.is_known() {
             self.place = Some(place);
         }

@@ -26,9 +26,9 @@ pub fn literal_text(value: &Value) -> String {
 }
 
 /// Prints what the closure writes.
-struct With<F>(F);
+struct DisplayFn<F>(F);
 
-impl<F: Fn(&mut Formatter<'_>) -> fmt::Result> Display for With<F> {
+impl<F: Fn(&mut Formatter<'_>) -> fmt::Result> Display for DisplayFn<F> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         self.0(f)
     }
@@ -36,14 +36,14 @@ impl<F: Fn(&mut Formatter<'_>) -> fmt::Result> Display for With<F> {
 
 /// Prints the items with commas between them.
 fn commas<T: Display>(items: impl Iterator<Item = T> + Clone) -> impl Display {
-    With(move |f: &mut Formatter<'_>| {
+    DisplayFn(move |f: &mut Formatter<'_>| {
         items.clone().enumerate().try_for_each(|(index, item)| write!(f, "{}{item}", if index == 0 { "" } else { ", " }))
     })
 }
 
 /// Prints `prefix` and the item, if there is one.
 fn optional(prefix: &'static str, item: Option<impl Display>) -> impl Display {
-    With(move |f: &mut Formatter<'_>| item.as_ref().map_or(Ok(()), |item| write!(f, "{prefix}{item}")))
+    DisplayFn(move |f: &mut Formatter<'_>| item.as_ref().map_or(Ok(()), |item| write!(f, "{prefix}{item}")))
 }
 
 fn when(condition: bool, text: &str) -> &str {
@@ -104,7 +104,7 @@ impl<'a> Sql<'a> {
     /// Formats the operand of `[` or `->`, which bind more tightly than a sign.
     fn base(self, base: &'a Expr) -> impl Display {
         let is_signed = matches!(base.kind, ExprKind::Sign { .. });
-        With(move |f: &mut Formatter<'_>| write!(f, "{}{}{}", when(is_signed, "("), self.of(base), when(is_signed, ")")))
+        DisplayFn(move |f: &mut Formatter<'_>| write!(f, "{}{}{}", when(is_signed, "("), self.of(base), when(is_signed, ")")))
     }
 
     fn sign(self, f: &mut Formatter<'_>, negative: bool, value: &'a Expr) -> fmt::Result {

@@ -1,6 +1,6 @@
 //! A lossless tokenizer, so that the shell can highlight and complete text that does not parse.
 
-use crate::error::Place;
+use crate::error::Span;
 
 /// Reserved words, which must be quoted to be identifiers. Sorted.
 #[rustfmt::skip]
@@ -73,7 +73,7 @@ pub struct Token<'a> {
     pub kind: TokenKind,
     /// As written, with its quotes.
     pub text: &'a str,
-    pub place: Place,
+    pub place: Span,
 }
 
 impl Token<'_> {
@@ -111,19 +111,19 @@ pub(crate) fn lookalike(token: &Token<'_>) -> Option<(&'static str, &'static str
 
 /// All tokens of `text`, with whitespace and comments.
 pub fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
-    tokens_from(text, Place { start: 0, end: 0, line: 1, column: 1 })
+    tokens_from(text, Span { start: 0, end: 0, line: 1, column: 1 })
 }
 
 /// The tokens of `text`, which begins at `origin` of a longer one.
-pub(crate) fn tokens_from(mut text: &str, origin: Place) -> impl Iterator<Item = Token<'_>> {
-    let Place { mut start, mut line, mut column, .. } = origin;
+pub(crate) fn tokens_from(mut text: &str, origin: Span) -> impl Iterator<Item = Token<'_>> {
+    let Span { mut start, mut line, mut column, .. } = origin;
     std::iter::from_fn(move || {
         if text.is_empty() {
             return None;
         }
         let (kind, length) = scan(text);
         let (token, rest) = text.split_at(length);
-        let place = Place { start, end: start.saturating_add(u32::try_from(length).unwrap_or(u32::MAX)), line, column };
+        let place = Span { start, end: start.saturating_add(u32::try_from(length).unwrap_or(u32::MAX)), line, column };
         for character in token.chars() {
             match character {
                 '\n' => (line, column) = (line.saturating_add(1), 1),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_reading_of_digits_wins() {
+    fn leading_digits_use_the_longest_match() {
         use TokenKind::{Decimal, Float, Integer, Word};
         for (text, kind) in
             [("12", Integer), ("1.", Decimal), (".5", Decimal), ("1e5", Float), ("1.E-5", Float), ("1e5x", Word), ("2nd", Word)]

@@ -1,6 +1,6 @@
 //! The types, values and grammar of ottla's SQL, which is ksqlDB's.
 //!
-//! [`split`] cuts a script into statements, [`substitute`] fills in variables, and [`Piece::parse`]
+//! [`split`] cuts a script into statements, [`substitute`] fills in variables, and [`StatementText::parse`]
 //! makes a tree of [`ast`] from one statement. The nodes print as ksqlDB formats them.
 //! [`standard`] has the grammar of ad-hoc queries.
 
@@ -21,9 +21,9 @@ mod types;
 mod value;
 
 pub use bigdecimal::BigDecimal;
-pub use error::{Place, SqlError, SqlResult};
+pub use error::{Span, SqlError, SqlResult};
 pub use format::{format_expression, literal_text};
-pub use mask::{mask_secrets, names_a_secret};
+pub use mask::{mask_secrets, is_secret_name};
 pub use name::{Name, Quoting, quoted, quoted_if_needed};
 pub use ottla_java::double::double_text;
 pub use parser::{
@@ -33,6 +33,6 @@ pub use schema::{
     Column, LogicalSchema, Namespace, PSEUDO_COLUMNS, ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWEND, WINDOWSTART, is_pseudo_column,
     is_system_column, is_window_bound,
 };
-pub use script::{Directive, Piece, Variables, is_complete, parse, split, substitute};
+pub use script::{Directive, StatementText, Variables, is_complete, parse, split, substitute};
 pub use types::{Field, MAX_PRECISION, SqlType};
 pub use value::{Entries, Row, Value};

@@ -8,7 +8,7 @@ pub(crate) const MASK: &str = "'[string]'";
 /// The one key of a connector whose value is never a secret.
 pub(crate) const CONNECTOR_CLASS: &str = "connector.class";
 
-pub fn names_a_secret(name: &str) -> bool {
+pub fn is_secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     ["passw", "passphrase", "secret", "jaas", "user.info", "token", "credential", "keystore.key", "key.pem", "oauthbearer.config"]
         .iter()
@@ -50,7 +50,7 @@ pub(crate) fn secrets(words: &[&Token<'_>]) -> Vec<bool> {
             Some(start) => {
                 index > start && !(word.kind != TokenKind::Unterminated && key.is_some_and(|key| key.eq_ignore_ascii_case(CONNECTOR_CLASS)))
             }
-            None => sets && key.is_some_and(|key| names_a_secret(&key)),
+            None => sets && key.is_some_and(|key| is_secret_name(&key)),
         }
     };
     (0..words.len()).map(is_secret).collect()

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use crate::ast::Statement;
-use crate::error::{Place, SqlError, SqlResult};
+use crate::error::{Span, SqlError, SqlResult};
 use crate::lexer::{Token, TokenKind, is_reserved, tokens};
 use crate::parser::{Grammar, MAX_STATEMENT_BYTES, TypeRegistry, check_at, parse_at, too_long, undefined_variable};
 
 /// The text of one statement of a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece<'a> {
+pub struct StatementText<'a> {
     /// From its first word through its semicolon. Empty in a last piece that only holds directives.
     pub text: &'a str,
-    pub place: Place,
+    pub place: Span,
     /// The directives since the statement before.
     pub directives: Vec<Directive>,
     /// Whether it ends with a semicolon, which only the last piece may lack.
@@ -25,10 +25,10 @@ pub struct Directive {
     /// In lower case.
     pub name: String,
     pub value: String,
-    pub place: Place,
+    pub place: Span,
 }
 
-impl Piece<'_> {
+impl StatementText<'_> {
     /// Parses the statement. Positions are relative to the whole script.
     pub fn parse(&self, types: &dyn TypeRegistry, grammar: Grammar) -> SqlResult<Statement> {
         parse_at(self.text, self.place, types, grammar)
@@ -41,23 +41,23 @@ impl Piece<'_> {
 }
 
 /// Splits a script into its non-empty statements.
-pub fn split(script: &str) -> Vec<Piece<'_>> {
-    let (mut pieces, mut directives, mut open) = (Vec::new(), Vec::new(), None::<Place>);
-    let text_of = |place: Place| script.get(place.start as usize..place.end as usize).unwrap_or_default();
+pub fn split(script: &str) -> Vec<StatementText<'_>> {
+    let (mut pieces, mut directives, mut open) = (Vec::new(), Vec::new(), None::<Span>);
+    let text_of = |place: Span| script.get(place.start as usize..place.end as usize).unwrap_or_default();
     for token in tokens(script) {
         if token.kind == TokenKind::Directive {
             let (name, value) = token.text[3..].split_once(':').unwrap_or((&token.text[3..], ""));
             directives.push(Directive { name: name.trim().to_lowercase(), value: value.trim().to_owned(), place: token.place });
         } else if token.is(";") {
             if let Some(place) = open.take().map(|place| place.through(token.place)) {
-                pieces.push(Piece { text: text_of(place), place, directives: std::mem::take(&mut directives), terminated: true });
+                pieces.push(StatementText { text: text_of(place), place, directives: std::mem::take(&mut directives), terminated: true });
             }
         } else if !token.is_trivia() {
             open = Some(open.unwrap_or(token.place).through(token.place));
         }
     }
-    if let Some(place) = open.or_else(|| directives.last().map(|last| Place { start: last.place.end, ..last.place })) {
-        pieces.push(Piece { text: text_of(place), place, directives, terminated: false });
+    if let Some(place) = open.or_else(|| directives.last().map(|last| Span { start: last.place.end, ..last.place })) {
+        pieces.push(StatementText { text: text_of(place), place, directives, terminated: false });
     }
     pieces
 }

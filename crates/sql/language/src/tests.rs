@@ -14,7 +14,7 @@ fn refusal(text: &str) -> SqlError {
 }
 
 /// The words of `text` that its error points at.
-fn blamed(text: &str) -> &str {
+fn error_span_text(text: &str) -> &str {
     let place = refusal(text).place.expect(text);
     &text[place.start as usize..place.end as usize]
 }
@@ -24,7 +24,7 @@ fn depth(expression: &Expr) -> usize {
 }
 
 #[test]
-fn every_kind_of_statement_prints_as_it_reads() {
+fn every_statement_kind_round_trips() {
     for text in [
         "CREATE OR REPLACE SOURCE TABLE IF NOT EXISTS `t` (ID DECIMAL(4, 2) PRIMARY KEY, H BYTES HEADER('it''s')) WITH (A='x', B=1)",
         "CREATE STREAM S (`SIZE` MAP<STRING, ARRAY<STRUCT<`a b` DATE>>> KEY, E STRUCT< >)",
@@ -118,7 +118,7 @@ fn an_error_points_at_the_word() {
         ("SELECT a FROM s WINDOW SESSION (9223372036854775807 DAYS);", "9223372036854775807 DAYS", "must fit"),
         ("ASSERT STREAM s;", "STREAM", "at or near 'STREAM'"),
     ] {
-        assert_eq!(blamed(text), word);
+        assert_eq!(error_span_text(text), word);
         assert!(refusal(text).message.contains(message), "{}", refusal(text));
     }
 }
@@ -150,7 +150,7 @@ fn a_script_is_cut_at_semicolons_outside_quotes_and_comments() {
 }
 
 #[test]
-fn a_variable_never_becomes_more_sql() {
+fn variables_cannot_inject_sql() {
     let mut variables = Variables::new();
     for (name, value) in
         [("Name", "s"), ("n", "-1"), ("quote", "it's"), ("text", "'a' OR 'b'"), ("more", "a; DROP TABLE t"), ("all", "ALL")]
@@ -211,7 +211,7 @@ fn a_long_chain_of_or_is_shallow_and_keeps_its_order() {
 }
 
 #[test]
-fn named_types_cannot_double_for_ever() {
+fn custom_type_expansion_is_bounded() {
     struct Last(SqlType);
     impl TypeRegistry for Last {
         fn resolve(&self, _: &str) -> Option<SqlType> {
@@ -249,7 +249,7 @@ proptest! {
     }
 
     #[test]
-    fn any_words_give_a_tree_or_a_place_in_the_text(
+    fn random_tokens_parse_or_give_an_error_with_a_span(
         start in proptest::sample::select(vec!["SELECT", "SELECT a FROM s", "CREATE STREAM s", "INSERT INTO s", "ALTER TABLE t", "ASSERT", ""]),
         words in proptest::collection::vec(proptest::sample::select([lexer::KEYWORDS, &["(", ")", ",", "a", "1", "'", "'x'", "\n", "<", "é"].repeat(12)].concat()), 0..12),
     ) {

@@ -9,20 +9,20 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::node::Node;
-use crate::refusal::{ASSERTION_FAILED, BAD_STATEMENT, Refusal, Result, SERVER_ERROR, blocking};
+use crate::api_error::{ASSERTION_FAILED, BAD_STATEMENT, ApiError, Result, SERVER_ERROR, blocking};
 
-const LONGEST_WAIT: Duration = Duration::from_secs(600);
+const MAX_WAIT: Duration = Duration::from_secs(600);
 
 /// Polls until `objection` returns `None`, or the timeout expires.
-async fn insist<F: Future<Output = Result<Option<String>>>>(node: &Node, wait: Option<Interval>, objection: impl Fn() -> F) -> Result<()> {
+async fn poll_until_ok<F: Future<Output = Result<Option<String>>>>(node: &Node, wait: Option<Interval>, objection: impl Fn() -> F) -> Result<()> {
     let wait = wait.map_or(node.config.assert_timeout, |wait| Duration::from_millis(wait.millis().unsigned_abs()));
-    if wait > LONGEST_WAIT {
-        return Err(Refusal::new(BAD_STATEMENT, "The TIMEOUT of an assertion may be 10 MINUTES at most."));
+    if wait > MAX_WAIT {
+        return Err(ApiError::new(BAD_STATEMENT, "The TIMEOUT of an assertion may be 10 MINUTES at most."));
     }
     let deadline = Instant::now() + wait;
     while let Some(objection) = objection().await? {
         if Instant::now() >= deadline || *node.stopping.borrow() {
-            return Err(Refusal::new(ASSERTION_FAILED, objection));
+            return Err(ApiError::new(ASSERTION_FAILED, objection));
         }
         sleep(Duration::from_millis(100)).await;
     }
@@ -31,13 +31,13 @@ async fn insist<F: Future<Output = Result<Option<String>>>>(node: &Node, wait: O
 
 pub(crate) async fn topic(node: &Node, topic: &str, exists: bool, properties: &Properties, wait: Option<Interval>) -> Result<Value> {
     if let Some(other) = properties.0.iter().find(|it| !matches!(&*it.name, "PARTITIONS" | "REPLICAS") || it.value.as_i64().is_none()) {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             BAD_STATEMENT,
             format!("Cannot assert {}: only PARTITIONS and REPLICAS, each with a whole number.", other.name),
         ));
     }
     let objection = || async {
-        let found = match node.kafka.describe(topic).await.map_err(|error| Refusal::new(SERVER_ERROR, error))? {
+        let found = match node.kafka.describe(topic).await.map_err(|error| ApiError::new(SERVER_ERROR, error))? {
             Some(_) if !exists => return Ok(Some(format!("Topic {topic} exists"))),
             None => return Ok(exists.then(|| format!("Topic {topic} does not exist"))),
             Some(found) => found.partitions,
@@ -51,7 +51,7 @@ pub(crate) async fn topic(node: &Node, topic: &str, exists: bool, properties: &P
             ))
         }))
     };
-    insist(node, wait, objection).await?;
+    poll_until_ok(node, wait, objection).await?;
     Ok(json!({ "@type": "assert_topic", "topicName": topic, "exists": exists }))
 }
 
@@ -63,7 +63,7 @@ pub(crate) async fn schema(
     exists: bool,
     wait: Option<Interval>,
 ) -> Result<Value> {
-    let registry = node.registry_of(caller)?.ok_or_else(|| Refusal::new(BAD_STATEMENT, "ASSERT SCHEMA needs ksql.schema.registry.url."))?;
+    let registry = node.registry_of(caller)?.ok_or_else(|| ApiError::new(BAD_STATEMENT, "ASSERT SCHEMA needs ksql.schema.registry.url."))?;
     let named =
         subject.iter().map(|subject| format!(" subject name {subject}")).chain(id.map(|id| format!(" id {id}"))).collect::<String>();
     let objection = || {
@@ -74,9 +74,9 @@ pub(crate) async fn schema(
                 Some(id) => registry.schema(SchemaId::Id(id), subject.as_deref()),
                 None => registry.latest(&subject.unwrap_or_default()),
             };
-            Ok((found.map_err(|error| Refusal::new(SERVER_ERROR, error))?.is_some() != exists).then_some(objection))
+            Ok((found.map_err(|error| ApiError::new(SERVER_ERROR, error))?.is_some() != exists).then_some(objection))
         })
     };
-    insist(node, wait, objection).await?;
+    poll_until_ok(node, wait, objection).await?;
     Ok(json!({ "@type": "assert_schema", "subject": subject, "id": id, "exists": exists }))
 }

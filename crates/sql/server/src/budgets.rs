@@ -6,41 +6,41 @@ use std::time::Duration;
 
 use ottla_resource_limits::{files_for_jobs, memory_limit};
 use ottla_service::rest_config::keys::Keys;
-use ottla_service::shares::{Holder, Share, Shares};
+use ottla_service::shares::{ClientKey, Share, FairQuota};
 use ottla_sql_functions::{Budget, Charge, LARGE_ROWS_BYTES, OverBudget, ROW_BYTES, ROW_TIMEOUT};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::refusal::{BAD_STATEMENT, Refusal, TOO_MANY_REQUESTS};
+use crate::api_error::{BAD_STATEMENT, ApiError, TOO_MANY_REQUESTS};
 
 pub(crate) const QUERY_BYTES: &str = "ksql.query.memory.max.bytes";
 const PULL_TIMEOUT: &str = "ksql.query.pull.timeout.ms";
 const OPEN_FILES: &str = "ksql.max.open.files";
 
 /// The default maximum row size, capped at 1/64 of the machine's memory.
-const USUAL_ROW_BYTES: usize = 64 << 20;
+const DEFAULT_ROW_BYTES: usize = 64 << 20;
 /// The other default limits allow this many rows of the maximum size.
 const ROWS: usize = 4;
 /// The minimum concurrency of expensive queries, even with fewer CPUs.
-const LEAST_TURNS: usize = 8;
+const MIN_PERMITS: usize = 8;
 
 pub(crate) struct Budgets {
-    pub(crate) of_clients: Arc<Budget>,
-    pub(crate) of_stored: Arc<Budget>,
+    pub(crate) client_rows: Arc<Budget>,
+    pub(crate) persistent_rows: Arc<Budget>,
     pub(crate) query_bytes: usize,
     pub(crate) pull_timeout: Duration,
     /// Functions allocate before they are metered, so these limit how many run concurrently: in
     /// pull queries, and in other queries that have left the thread pool.
-    pub(crate) pull_turns: Semaphore,
-    pub(crate) aside_turns: Semaphore,
+    pub(crate) pull_permits: Semaphore,
+    pub(crate) off_pool_permits: Semaphore,
     open_files: u32,
     free_files: Arc<Semaphore>,
     /// Per-client quotas for open files and for unsent large rows.
-    client_files: Arc<Shares>,
-    waiting_rows: Arc<Shares>,
+    client_files: Arc<FairQuota>,
+    waiting_rows: Arc<FairQuota>,
 }
 
 /// An upper bound on the file descriptors that one query needs.
-pub(crate) struct Demand {
+pub(crate) struct FileDemand {
     /// The number of Kafka clients, each with a connection to every broker.
     pub(crate) clients: usize,
     pub(crate) brokers: usize,
@@ -48,7 +48,7 @@ pub(crate) struct Demand {
     pub(crate) stateful_tasks: usize,
 }
 
-impl Demand {
+impl FileDemand {
     fn files(&self) -> usize {
         const LOCK_AND_SPARE: usize = 2;
         self.clients * self.brokers.max(1) + self.stateful_tasks + LOCK_AND_SPARE
@@ -57,33 +57,33 @@ impl Demand {
 
 /// A query's reservation of open files, released on drop.
 #[derive(Default)]
-pub(crate) struct Files(Vec<OwnedSemaphorePermit>, Option<Share>);
+pub(crate) struct FilePermits(Vec<OwnedSemaphorePermit>, Option<Share>);
 
 impl Budgets {
     pub(crate) fn read(keys: &mut Keys) -> anyhow::Result<Budgets> {
-        let usual_row_bytes = USUAL_ROW_BYTES.min(memory_limit() / 64);
+        let usual_row_bytes = DEFAULT_ROW_BYTES.min(memory_limit() / 64);
         let row_bytes = keys.number(ROW_BYTES)?.unwrap_or(usual_row_bytes);
         let usual_bytes = row_bytes.max(usual_row_bytes).saturating_mul(ROWS);
         let (large_rows_bytes, row_time) = (keys.number(LARGE_ROWS_BYTES)?.unwrap_or(usual_bytes), keys.millis(ROW_TIMEOUT, 30_000)?);
-        let [of_clients, of_stored] = [(); 2].map(|()| Arc::new(Budget::new(row_bytes, large_rows_bytes, row_time)));
+        let [client_rows, persistent_rows] = [(); 2].map(|()| Arc::new(Budget::new(row_bytes, large_rows_bytes, row_time)));
         let open_files = keys.number(OPEN_FILES)?.unwrap_or_else(|| u32::try_from(files_for_jobs()).unwrap_or(u32::MAX));
-        let turns = std::thread::available_parallelism().map_or(1, NonZero::get).max(LEAST_TURNS);
+        let turns = std::thread::available_parallelism().map_or(1, NonZero::get).max(MIN_PERMITS);
         Ok(Budgets {
-            of_clients,
-            of_stored,
+            client_rows,
+            persistent_rows,
             query_bytes: keys.number(QUERY_BYTES)?.unwrap_or(usual_bytes),
             pull_timeout: keys.millis(PULL_TIMEOUT, 60_000)?,
-            pull_turns: Semaphore::new(turns),
-            aside_turns: Semaphore::new(turns),
+            pull_permits: Semaphore::new(turns),
+            off_pool_permits: Semaphore::new(turns),
             open_files,
             free_files: Arc::new(Semaphore::new(open_files as usize)),
-            client_files: Shares::new(open_files as usize),
-            waiting_rows: Shares::new(large_rows_bytes),
+            client_files: FairQuota::new(open_files as usize),
+            waiting_rows: FairQuota::new(large_rows_bytes),
         })
     }
 
     /// Grows the reservation `files` to cover `demand`.
-    pub(crate) fn take_files(&self, files: &mut Files, demand: &Demand) -> Result<(), Refusal> {
+    pub(crate) fn take_files(&self, files: &mut FilePermits, demand: &FileDemand) -> Result<(), ApiError> {
         let more = demand.files().saturating_sub(files.0.iter().map(OwnedSemaphorePermit::num_permits).sum());
         if more == 0 {
             return Ok(());
@@ -92,39 +92,39 @@ impl Budgets {
         files.0.push(taken.ok_or_else(|| {
             let (needed, free, all) = (demand.files(), self.free_files.available_permits(), self.open_files);
             let cause = format!("The query needs up to {needed} open files, and only {free} of {all} are free");
-            Refusal::new(TOO_MANY_REQUESTS, format!("{cause}. End a query, or raise the limit of open files, which {OPEN_FILES} follows."))
+            ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. End a query, or raise the limit of open files, which {OPEN_FILES} follows."))
         })?);
         Ok(())
     }
 
     /// Reserves open files for a transient query, within its client's quota.
-    pub(crate) fn files_of_client(&self, client: &Holder, demand: &Demand) -> Result<Files, Refusal> {
-        let mut files = Files::default();
+    pub(crate) fn files_of_client(&self, client: &ClientKey, demand: &FileDemand) -> Result<FilePermits, ApiError> {
+        let mut files = FilePermits::default();
         self.take_files(&mut files, demand)?;
         files.1 = Some(self.client_files.take(client, demand.files()).ok_or_else(|| {
             let cause = format!("Your queries would need more than the {} open files of one client", self.client_files.for_one());
-            Refusal::new(TOO_MANY_REQUESTS, format!("{cause}. End a query, or raise the limit of open files, which {OPEN_FILES} follows."))
+            ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. End a query, or raise the limit of open files, which {OPEN_FILES} follows."))
         })?);
         Ok(files)
     }
 
     /// Reserves memory for a large row until its client reads it.
-    pub(crate) fn waiting_row(&self, client: &Holder, bytes: usize) -> Result<(Charge, Share), Refusal> {
-        let charge = self.of_clients.charge(bytes).map_err(|over| self.refusal(&over))?;
+    pub(crate) fn waiting_row(&self, client: &ClientKey, bytes: usize) -> Result<(Charge, Share), ApiError> {
+        let charge = self.client_rows.charge(bytes).map_err(|over| self.refusal(&over))?;
         let share = self.waiting_rows.take(client, bytes).ok_or_else(|| {
             let cause = format!("The large rows that wait for you take more than {} bytes", self.waiting_rows.for_one());
-            Refusal::new(TOO_MANY_REQUESTS, format!("{cause}. Read your other queries, or raise {LARGE_ROWS_BYTES}."))
+            ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. Read your other queries, or raise {LARGE_ROWS_BYTES}."))
         })?;
         Ok((charge, share))
     }
 
-    pub(crate) fn refusal(&self, over: &OverBudget) -> Refusal {
+    pub(crate) fn refusal(&self, over: &OverBudget) -> ApiError {
         match over {
-            OverBudget::LargeRows(_) => Refusal::new(TOO_MANY_REQUESTS, over),
-            OverBudget::Row(_) | OverBudget::RowTime(_) => Refusal::new(BAD_STATEMENT, over),
+            OverBudget::LargeRows(_) => ApiError::new(TOO_MANY_REQUESTS, over),
+            OverBudget::Row(_) | OverBudget::RowTime(_) => ApiError::new(BAD_STATEMENT, over),
             OverBudget::Deadline => {
                 let ms = self.pull_timeout.as_millis();
-                Refusal::new(BAD_STATEMENT, format!("The pull query takes more than {ms} ms. Ask for less, or raise {PULL_TIMEOUT}."))
+                ApiError::new(BAD_STATEMENT, format!("The pull query takes more than {ms} ms. Ask for less, or raise {PULL_TIMEOUT}."))
             }
         }
     }
@@ -138,8 +138,8 @@ mod tests {
     fn one_client_leaves_files_and_memory_to_the_others() {
         let given = [(OPEN_FILES, "12"), (LARGE_ROWS_BYTES, "400")].map(|(key, value)| (key.to_owned(), value.to_owned()));
         let budgets = Budgets::read(&mut Keys(given.into())).unwrap();
-        let [greedy, other] = ["greedy", "other"].map(|name| Holder::User(name.into()));
-        let demand = Demand { clients: 1, brokers: 1, stateful_tasks: 0 };
+        let [greedy, other] = ["greedy", "other"].map(|name| ClientKey::User(name.into()));
+        let demand = FileDemand { clients: 1, brokers: 1, stateful_tasks: 0 };
         let take = |client| (budgets.files_of_client(client, &demand), budgets.waiting_row(client, 100));
         let held = [&greedy; 3].map(take);
         assert!(held.iter().all(|taken| matches!(taken, (Ok(_), Ok(_)))));

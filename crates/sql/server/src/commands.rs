@@ -10,7 +10,7 @@ use anyhow::{Context, anyhow, bail};
 use ottla_client::admin::NewTopic;
 use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition};
 use ottla_client::{ErrorCode, Producer, ProducerRecord};
-use ottla_resource_limits::aside;
+use ottla_resource_limits::run_blocking;
 use ottla_sql::Engine;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
@@ -22,10 +22,10 @@ use tracing::{error, info, warn};
 
 use crate::config::Config;
 use crate::kafka::Kafka;
-use crate::ledger::{Action, Entry, FORMAT, Fate, Ledger};
-use crate::refusal::{BAD_STATEMENT, BEHIND, Refusal, Result, SERVER_ERROR};
+use crate::ledger::{Action, Entry, FORMAT, EntryOutcome, Ledger};
+use crate::api_error::{BAD_STATEMENT, BEHIND, ApiError, Result, SERVER_ERROR};
 
-const POLL: Duration = Duration::from_secs(5);
+const FETCH_MAX_WAIT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Default)]
@@ -38,7 +38,7 @@ pub(crate) struct Progress {
     pub(crate) is_broken: bool,
 }
 
-pub(crate) struct Commands {
+pub(crate) struct CommandTopic {
     topic: CompactedTopic,
     producer: Producer,
     timeout: Duration,
@@ -48,9 +48,9 @@ pub(crate) struct Commands {
     pub(crate) writing: tokio::sync::Mutex<()>,
 }
 
-impl Commands {
+impl CommandTopic {
     /// Finds or creates the topic, and reads it to its end.
-    pub(crate) async fn load(kafka: &Kafka, config: &Config, engine: Engine) -> anyhow::Result<(Commands, ReadPosition)> {
+    pub(crate) async fn load(kafka: &Kafka, config: &Config, engine: Engine) -> anyhow::Result<(CommandTopic, ReadPosition)> {
         let name = config.command_topic();
         let cannot_open = || format!("cannot open the command topic {name}");
         // Check before reading the topic: a query that another server starts now has its statement
@@ -75,7 +75,7 @@ impl Commands {
             bail!("the command topic {name} has {} partitions, and must have one; choose another ksql.service.id", topic.partitions);
         }
         let (producer, ledger) = (kafka.producer(config.command_timeout)?, Mutex::new(Ledger::new(engine)));
-        let commands = Commands {
+        let commands = CommandTopic {
             topic,
             producer,
             timeout: config.command_timeout,
@@ -126,7 +126,7 @@ impl Commands {
         let mut take = |_: &BatchHeader, records: &[Record]| {
             if taken.is_ok() {
                 let take = |record: &Record| self.ledger().take(record.offset, record.value.as_deref().unwrap_or_default());
-                taken = aside(|| records.iter().try_for_each(take));
+                taken = run_blocking(|| records.iter().try_for_each(take));
             }
         };
         self.topic.read(position, wait, &mut take).await?;
@@ -144,7 +144,7 @@ impl Commands {
         let (name, mut failures) = (self.name(), 0_u32);
         loop {
             let counted = self.ledger().counted;
-            let read = self.read(&mut position, if failures == 0 { POLL } else { Duration::ZERO }).await;
+            let read = self.read(&mut position, if failures == 0 { FETCH_MAX_WAIT } else { Duration::ZERO }).await;
             if self.ledger().counted != counted {
                 changed(&self.ledger());
             }
@@ -182,7 +182,7 @@ impl Commands {
         match &*self.progress.borrow() {
             Progress { trouble: Some(trouble), is_broken: true, .. } => Err(degraded(trouble)),
             Progress { offset: next, .. } if *next > offset => Ok(()),
-            _ => Err(Refusal::new(
+            _ => Err(ApiError::new(
                 BEHIND,
                 format!("Timed out while waiting for a previous command to execute. command sequence number: {offset}"),
             )),
@@ -200,7 +200,7 @@ impl Commands {
                     return Err(degraded(&format!("The command topic {} does not exist any more", self.name())));
                 }
                 Err(ReadError::Unavailable(error)) => {
-                    attempts.pause(error).await.map_err(|error| Refusal::new(BEHIND, format!("Cannot read the command topic: {error}")))?;
+                    attempts.pause(error).await.map_err(|error| ApiError::new(BEHIND, format!("Cannot read the command topic: {error}")))?;
                 }
                 Err(broken) => return Err(degraded(&format!("The command topic {} {broken}", self.name()))),
             }
@@ -210,25 +210,25 @@ impl Commands {
     /// Appends an entry that was planned after `follows` accepted entries.
     ///
     /// After the error [`BEHIND`] the entry may still take effect; after any other it does not.
-    pub(crate) async fn write(&self, key: &str, follows: u64, action: Action) -> Result<Fate> {
+    pub(crate) async fn write(&self, key: &str, follows: u64, action: Action) -> Result<EntryOutcome> {
         let token = Uuid::random(&mut Random::from_entropy()).to_string();
         let value = serde_json::to_vec(&Entry { ottla: FORMAT, follows, token: token.clone(), action });
-        let (key, value) = (serde_json::Value::from(key).to_string(), value.map_err(|error| Refusal::new(SERVER_ERROR, error))?);
+        let (key, value) = (serde_json::Value::from(key).to_string(), value.map_err(|error| ApiError::new(SERVER_ERROR, error))?);
         let record =
             ProducerRecord { topic: self.name(), partition: Some(0), key: Some(key.as_bytes()), value: Some(&value), ..Default::default() };
-        let too_large = |error| Refusal::new(BAD_STATEMENT, format!("The statement is too large for the command topic: {error}"));
+        let too_large = |error| ApiError::new(BAD_STATEMENT, format!("The statement is too large for the command topic: {error}"));
         self.producer.check_size(&record).map_err(too_large)?;
-        let unwritten = |error| Refusal::new(SERVER_ERROR, format!("Could not write the statement into the command topic: {error}"));
+        let unwritten = |error| ApiError::new(SERVER_ERROR, format!("Could not write the statement into the command topic: {error}"));
         let read = match self.producer.send(record).await.map_err(unwritten)?.wait().await {
             Ok(written) => self.await_offset(written.offset.unwrap_or(0)).await,
             Err(error) if error.is(ErrorCode::MessageTooLarge) => return Err(too_large(error)),
             Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) => return Err(unwritten(error)),
             Err(error) => self.catch_up().await.and(Err(unwritten(error))),
         };
-        self.ledger().fate(&token).ok_or_else(|| {
+        self.ledger().outcome_of(&token).ok_or_else(|| {
             let cause =
                 read.err().map_or_else(|| "The statement did not come back from the command topic".to_owned(), |error| error.message);
-            Refusal::new(
+            ApiError::new(
                 BEHIND,
                 format!("{}. The statement may still take effect: look before you send it again.", cause.trim_end_matches('.')),
             )
@@ -236,8 +236,8 @@ impl Commands {
     }
 }
 
-fn degraded(trouble: &str) -> Refusal {
-    Refusal::new(SERVER_ERROR, format!("{trouble}. The server is DEGRADED: its queries keep running, but it accepts no changes."))
+fn degraded(trouble: &str) -> ApiError {
+    ApiError::new(SERVER_ERROR, format!("{trouble}. The server is DEGRADED: its queries keep running, but it accepts no changes."))
 }
 
 /// A group or an internal topic of this service's queries, if there is one.

@@ -11,7 +11,7 @@ use hyper::Uri;
 use hyper::header::HeaderValue;
 use ottla_security::internal::read_text;
 use ottla_security::tls::ClientTls;
-use ottla_service::browsers::Names;
+use ottla_service::browsers::AllowedHosts;
 use ottla_service::http_server::{Limits, Options};
 use ottla_service::logins::{Logins, Users};
 use ottla_service::rest_config::access;
@@ -19,7 +19,7 @@ use ottla_service::rest_config::keys::Keys;
 use ottla_service::rest_config::listeners::{self, Endpoint};
 use ottla_sql::{Properties, SYSTEM_TOPICS, default_properties};
 use ottla_wire::common::pattern::Pattern;
-use ottla_wire::common::{config_providers, inert, properties, suggest, topic_name};
+use ottla_wire::common::{config_providers, escape, properties, suggest, topic_name};
 
 use crate::budgets::Budgets;
 
@@ -90,7 +90,7 @@ pub(crate) struct Connect {
     /// The server's configured credentials for Connect.
     pub(crate) authorization: Option<HeaderValue>,
     /// Whether the caller's credentials are forwarded otherwise, as in ksqlDB.
-    pub(crate) gets_logins: bool,
+    pub(crate) forwards_credentials: bool,
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) timeout: Duration,
 }
@@ -105,7 +105,7 @@ pub(crate) struct ProcessingLogConfig {
     pub(crate) includes_rows: bool,
 }
 
-pub(crate) struct Ports {
+pub(crate) struct ListenerConfig {
     pub(crate) listeners: Vec<Endpoint>,
     pub(crate) options: Options,
     pub(crate) advertised: Option<Uri>,
@@ -114,7 +114,7 @@ pub(crate) struct Ports {
 
 /// The security settings that a co-located server inherits under `--secure`.
 #[derive(Default)]
-pub(crate) struct Lent {
+pub(crate) struct InheritedSecurity {
     /// The users who may log in, unless the properties configure others.
     pub(crate) users: Option<Users>,
     /// Topics of co-located services, which the server may access but its users must not.
@@ -126,7 +126,7 @@ pub(crate) struct Lent {
 }
 
 impl Config {
-    pub(crate) fn read(mut given: Properties, lent: &Lent, warnings: &mut Vec<String>) -> anyhow::Result<(Config, Ports)> {
+    pub(crate) fn read(mut given: Properties, lent: &InheritedSecurity, warnings: &mut Vec<String>) -> anyhow::Result<(Config, ListenerConfig)> {
         let shown = given.clone();
         warnings.extend(config_providers::resolve_strictly(&mut given, |_| true)?);
         given.retain(|key, _| !key.starts_with("config.providers"));
@@ -145,7 +145,7 @@ impl Config {
         let mut config = Config {
             given: shown,
             registry: prefixed(REGISTRY, keys.take(&|key| key.strip_prefix(REGISTRY))),
-            connect: connect(keys, lent.has_own_connect || !ports.options.logins.as_ref().is_some_and(Logins::are_of_cluster))?,
+            connect: connect(keys, lent.has_own_connect || !ports.options.logins.as_ref().is_some_and(Logins::uses_cluster_users))?,
             processing_log: processing_log(keys, &service_id)?,
             queries_file: keys.text("ksql.queries.file"),
             command_replicas: keys.number("ksql.internal.topic.replicas")?.unwrap_or(3),
@@ -180,7 +180,7 @@ impl Config {
         }
         if let Some((key, _)) = keys.0.iter().find(|(_, value)| !value.trim().is_empty()) {
             let hint = suggest::closest(key, default_properties().into_iter().map(|(name, _)| name));
-            bail!("{} is not supported; {}", inert::line(key), hint.map_or("remove it".to_owned(), |near| format!("did you mean {near}?")));
+            bail!("{} is not supported; {}", escape::line(key), hint.map_or("remove it".to_owned(), |near| format!("did you mean {near}?")));
         }
         config.engine.extend(prefixed(STREAMS, config.streams.clone()));
         Ok((config, ports))
@@ -214,7 +214,7 @@ fn is_client_tls(key: &str) -> bool {
     key.starts_with("ssl.") && !key.starts_with("ssl.client.auth")
 }
 
-fn ports(keys: &mut Keys, lent: &Lent, brokers_have_tls: bool, warnings: &mut Vec<String>) -> anyhow::Result<Ports> {
+fn ports(keys: &mut Keys, lent: &InheritedSecurity, brokers_have_tls: bool, warnings: &mut Vec<String>) -> anyhow::Result<ListenerConfig> {
     if brokers_have_tls && !keys.0.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https:")) {
         keys.0.retain(|key, _| !is_client_tls(key));
     }
@@ -223,25 +223,25 @@ fn ports(keys: &mut Keys, lent: &Lent, brokers_have_tls: bool, warnings: &mut Ve
         let is_whole = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https")) && url.port_u16().is_some() && !text.contains('@');
         text.parse().ok().filter(is_whole).with_context(|| format!("{ADVERTISED} must be a URL such as http://sql-1:{DEFAULT_PORT}"))
     });
-    let mut limits = Limits::with_part_of_files(4);
+    let mut limits = Limits::with_fd_fraction(4);
     limits.read_timeout = keys.number("ksql.idle.connection.timeout.seconds")?.map_or(limits.read_timeout, Duration::from_secs);
     let mut logins = access::logins(keys, lent.users.clone(), "ksql", JAVA_OPTIONS)?;
-    if let Some(logins) = logins.as_mut().filter(|logins| !logins.are_of_cluster()) {
+    if let Some(logins) = logins.as_mut().filter(|logins| !logins.uses_cluster_users()) {
         logins.kept_topics = lent.kept_topics.as_slice().into();
     }
     let advertised: Option<Uri> = advertised.transpose()?;
     let host = advertised.as_ref().zip(listeners::default_port(keys, DEFAULT_PORT)).map(|(url, port)| {
         listeners::default_host(ADVERTISED, url.host(), url.scheme_str() == Some("http") && url.port_u16() == Some(port))
     });
-    Ok(Ports {
+    Ok(ListenerConfig {
         listeners: listeners::read(keys, host.as_deref().unwrap_or("localhost"), DEFAULT_PORT, warnings)?,
-        options: Options { name: "sql", names: Names { key: "host.name", ..Names::default() }, logins, cors: access::cors(keys)?, limits },
+        options: Options { name: "sql", names: AllowedHosts { key: "host.name", ..AllowedHosts::default() }, logins, cors: access::cors(keys)?, limits },
         advertised,
         host_name: keys.text("host.name"),
     })
 }
 
-fn connect(keys: &mut Keys, gets_logins: bool) -> anyhow::Result<Option<Connect>> {
+fn connect(keys: &mut Keys, forwards_credentials: bool) -> anyhow::Result<Option<Connect>> {
     const SOURCE: &str = "ksql.connect.basic.auth.credentials.source";
     const FILE: &str = "ksql.connect.basic.auth.credentials.file";
     let url = if keys.0.contains_key(CONNECT_URL) { keys.text(CONNECT_URL) } else { Some("http://localhost:8083".to_owned()) };
@@ -263,7 +263,7 @@ fn connect(keys: &mut Keys, gets_logins: bool) -> anyhow::Result<Option<Connect>
         bail!("{CONNECT_URL} must be a URL such as http://localhost:8083; a login belongs in {CONNECT_USER}");
     }
     let authorization = user.map(|user| HeaderValue::try_from(format!("Basic {}", STANDARD.encode(user)))).transpose()?;
-    Ok(Some(Connect { url: url.trim_end_matches('/').to_owned(), authorization, gets_logins, tls: tls.map(Arc::new), timeout }))
+    Ok(Some(Connect { url: url.trim_end_matches('/').to_owned(), authorization, forwards_credentials, tls: tls.map(Arc::new), timeout }))
 }
 
 fn processing_log(keys: &mut Keys, service_id: &str) -> anyhow::Result<ProcessingLogConfig> {
@@ -283,12 +283,12 @@ mod tests {
 
     use super::*;
 
-    fn read(text: &str) -> Result<(Config, Ports), String> {
-        Config::read(properties::parse(text).unwrap(), &Lent::default(), &mut Vec::new()).map_err(|error| one_line(&error))
+    fn read(text: &str) -> Result<(Config, ListenerConfig), String> {
+        Config::read(properties::parse(text).unwrap(), &InheritedSecurity::default(), &mut Vec::new()).map_err(|error| one_line(&error))
     }
 
     #[test]
-    fn a_server_stays_on_localhost_unless_it_is_told() {
+    fn server_listens_on_localhost_by_default() {
         assert_eq!(read("").unwrap().1.listeners[0].url(), "http://localhost:8088");
     }
 
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_obeyed_is_refused_by_name() {
+    fn unsupported_keys_are_rejected_by_name() {
         for (text, named) in [
             ("ksql.extension.dir=/a", "ksql.extension.dir"),
             ("ksql.service.ID=a", "did you mean ksql.service.id?"),

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use ottla_resource_limits::{Job, aside};
+use ottla_resource_limits::{Job, run_blocking};
 use ottla_sql::Source;
 use ottla_sql_language::ast::SourceKind;
 use ottla_streams::internal::Host;
@@ -11,7 +11,7 @@ use ottla_wire::common::uuid::Uuid;
 
 use crate::budgets::QUERY_BYTES;
 use crate::config::Config;
-use crate::first_offsets::Ends;
+use crate::first_offsets::EndOffsets;
 
 /// Without a lambda, the work for a row grows only with the length of the statement.
 const SHORT_STATEMENT: usize = 4_096;
@@ -20,7 +20,7 @@ pub(crate) struct Confinement {
     config: Arc<Config>,
     /// `None` for a transient query.
     job: Option<Job>,
-    first_offsets: OnceLock<Ends>,
+    first_offsets: OnceLock<EndOffsets>,
     origin: OnceLock<Option<Uuid>>,
     /// The cleanup policy of the sink topic, if the sink is a table.
     table_policy: OnceLock<&'static str>,
@@ -44,7 +44,7 @@ impl Confinement {
     }
 
     /// Makes the query begin at these offsets, where its group has none.
-    pub(crate) fn begin_at(&self, ends: Ends) {
+    pub(crate) fn begin_at(&self, ends: EndOffsets) {
         self.first_offsets.get_or_init(|| ends);
     }
 
@@ -79,8 +79,8 @@ impl Host for Confinement {
         };
         let is_slow = self.may_be_costly || self.job.as_ref().is_some_and(Job::is_slow);
         // Move slow work off the pool, so that other queries keep all its threads.
-        match is_slow.then(|| self.config.budgets.aside_turns.try_acquire()) {
-            Some(Ok(_turn)) => aside(counted),
+        match is_slow.then(|| self.config.budgets.off_pool_permits.try_acquire()) {
+            Some(Ok(_turn)) => run_blocking(counted),
             _ => counted(),
         }
     }

@@ -11,14 +11,14 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
 use crate::config::{CONNECT_URL, CONNECT_USER, Connect};
-use crate::refusal::{BAD_STATEMENT, FORBIDDEN, Refusal, Result, SERVER_ERROR};
+use crate::api_error::{BAD_STATEMENT, FORBIDDEN, ApiError, Result, SERVER_ERROR};
 
 const JDBC_SOURCE: &str = "io.confluent.connect.jdbc.JdbcSourceConnector";
 
 pub(crate) struct Connectors(Option<(Connect, HttpClient)>);
 
 /// A Connect REST client for one caller.
-pub(crate) struct Calls<'a> {
+pub(crate) struct ConnectClient<'a> {
     connect: &'a Option<(Connect, HttpClient)>,
     caller: &'a Caller,
 }
@@ -61,26 +61,26 @@ impl Connectors {
         }))
     }
 
-    pub(crate) fn of<'a>(&'a self, caller: &'a Caller) -> Calls<'a> {
-        Calls { connect: &self.0, caller }
+    pub(crate) fn of<'a>(&'a self, caller: &'a Caller) -> ConnectClient<'a> {
+        ConnectClient { connect: &self.0, caller }
     }
 }
 
-impl Calls<'_> {
+impl ConnectClient<'_> {
     /// The body of the response, or `None` for the status 404. `doing` begins the message of an error.
     async fn call(&self, method: Method, path: &str, body: Option<Value>, doing: &str) -> Result<Option<Value>> {
         let Some((connect, client)) = self.connect else {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 BAD_STATEMENT,
                 format!("{doing}: no Connect cluster is configured. Add `--with connect`, or set {CONNECT_URL}."),
             ));
         };
         let failed =
-            |error: &dyn std::fmt::Display| Refusal::new(SERVER_ERROR, format!("{doing}: {}: {error}. Check {CONNECT_URL}.", connect.url));
+            |error: &dyn std::fmt::Display| ApiError::new(SERVER_ERROR, format!("{doing}: {}: {error}. Check {CONNECT_URL}.", connect.url));
         let request = Request::builder().method(method).uri(format!("{}{path}", connect.url));
         let request = request.header(ACCEPT, "application/json").header(CONTENT_TYPE, "application/json");
         let mut request = request.body(body.map_or_else(Bytes::new, |body| body.to_string().into())).map_err(|error| failed(&error))?;
-        let login = connect.authorization.as_ref().or(self.caller.login().filter(|_| connect.gets_logins));
+        let login = connect.authorization.as_ref().or(self.caller.login().filter(|_| connect.forwards_credentials));
         request.headers_mut().extend(login.map(|value| (AUTHORIZATION, value.clone())));
         let response = client.send(request).await.map_err(|error| failed(&error))?;
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
@@ -89,12 +89,12 @@ impl Calls<'_> {
             status if status.is_success() && !body.is_null() => Ok(Some(body)),
             StatusCode::NOT_FOUND if body["message"].is_string() => Ok(None),
             status @ (StatusCode::BAD_REQUEST | StatusCode::CONFLICT) => {
-                Err(Refusal::of_status(status, format!("{doing}: {}", body["message"].as_str().unwrap_or(status.as_str()))))
+                Err(ApiError::of_status(status, format!("{doing}: {}", body["message"].as_str().unwrap_or(status.as_str()))))
             }
             StatusCode::FORBIDDEN if body["message"].is_string() => {
-                Err(Refusal::new(FORBIDDEN, format!("{doing}: {}", body["message"].as_str().unwrap_or_default())))
+                Err(ApiError::new(FORBIDDEN, format!("{doing}: {}", body["message"].as_str().unwrap_or_default())))
             }
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if connect.authorization.is_none() => Err(Refusal::new(
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if connect.authorization.is_none() => Err(ApiError::new(
                 FORBIDDEN,
                 format!("{doing}: Connect rejected your credentials. Request an account there, or ask the operator to set {CONNECT_USER}."),
             )),
@@ -103,7 +103,7 @@ impl Calls<'_> {
     }
 
     async fn get(&self, path: &str, doing: &str) -> Result<Value> {
-        self.call(Method::GET, path, None, doing).await?.ok_or_else(|| Refusal::new(BAD_STATEMENT, format!("{doing}: it does not exist.")))
+        self.call(Method::GET, path, None, doing).await?.ok_or_else(|| ApiError::new(BAD_STATEMENT, format!("{doing}: it does not exist.")))
     }
 
     pub(crate) async fn create(&self, kind: ConnectorKind, name: &str, config: &Properties, if_not_exists: bool) -> Result<Value> {
@@ -111,7 +111,7 @@ impl Calls<'_> {
         // Listing needs no more permissions than creating, unlike reading one connector.
         if self.get("/connectors", DOING).await?.as_array().is_some_and(|names| names.iter().any(|known| known == name)) {
             let message = format!("Connector {name} already exists");
-            return if if_not_exists { Ok(warning(message)) } else { Err(Refusal::of_status(StatusCode::CONFLICT, message)) };
+            return if if_not_exists { Ok(warning(message)) } else { Err(ApiError::of_status(StatusCode::CONFLICT, message)) };
         }
         let given = config.0.iter().filter(|entry| !entry.value.is_null());
         let config = with_key_transforms(given.map(|entry| (entry.name.clone(), literal_text(&entry.value).into())).collect());
@@ -119,13 +119,13 @@ impl Calls<'_> {
         let plugins = self.get("/connector-plugins", DOING).await?;
         let plugin = plugins.as_array().into_iter().flatten().find(|plugin| plugin["class"] == class);
         if let Some(actual) = plugin.and_then(|plugin| plugin["type"].as_str()).filter(|actual| *actual != kind_name(kind)) {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 BAD_STATEMENT,
                 format!("{class} is a {actual} connector. Write CREATE {} CONNECTOR.", actual.to_uppercase()),
             ));
         }
         let created = self.call(Method::POST, "/connectors", Some(json!({ "name": name, "config": config })), DOING).await?;
-        let mut info = created.ok_or_else(|| Refusal::new(SERVER_ERROR, format!("{DOING}: Connect answers 404.")))?;
+        let mut info = created.ok_or_else(|| ApiError::new(SERVER_ERROR, format!("{DOING}: Connect answers 404.")))?;
         let config = info.get_mut("config").and_then(Value::as_object_mut).into_iter().flatten();
         // Mask the values, because any config key may hold a secret.
         config.filter(|(key, _)| !matches!(key.as_str(), "connector.class" | "name")).for_each(|(_, value)| *value = "[hidden]".into());
@@ -136,7 +136,7 @@ impl Calls<'_> {
         match self.call(Method::DELETE, &path(name, ""), None, "Failed to drop connector").await? {
             Some(_) => Ok(json!({ "@type": "drop_connector", "connectorName": name })),
             None if if_exists => Ok(warning(format!("Connector '{name}' does not exist."))),
-            None => Err(Refusal::new(BAD_STATEMENT, format!("Failed to drop connector: Connector {name} not found"))),
+            None => Err(ApiError::new(BAD_STATEMENT, format!("Failed to drop connector: Connector {name} not found"))),
         }
     }
 

@@ -8,7 +8,7 @@ use ottla_service::caller::Caller;
 use ottla_sql::{Engine, Explanation, PersistentQuery, Properties, Source, default_properties};
 use ottla_sql_functions::{Function, FunctionKind, function, functions, timestamp_text};
 use ottla_sql_language::ast::{Identifier, Listing, SourceKind};
-use ottla_sql_language::{SqlError, names_a_secret};
+use ottla_sql_language::{SqlError, is_secret_name};
 use ottla_streams::StreamsError;
 use ottla_streams::internal::dropped;
 use ottla_wire::internal::Collect;
@@ -19,15 +19,15 @@ use crate::json::{fields, schema_info};
 use crate::kafka::partitions_of;
 use crate::lag::lag;
 use crate::node::Node;
-use crate::persistent::Seen;
-use crate::refusal::{Refusal, Result, SERVER_ERROR, blocking};
-use crate::rights::{owns, sees_query, sees_topic};
+use crate::persistent::QueryStatus;
+use crate::api_error::{ApiError, Result, SERVER_ERROR, blocking};
+use crate::permissions::{owns, sees_query, sees_topic};
 use crate::session::Session;
 use crate::transients::Transient;
 use crate::windows;
 
-fn failed(error: impl std::fmt::Display) -> Refusal {
-    Refusal::new(SERVER_ERROR, format!("A request to the brokers failed: {error}"))
+fn failed(error: impl std::fmt::Display) -> ApiError {
+    ApiError::new(SERVER_ERROR, format!("A request to the brokers failed: {error}"))
 }
 
 fn refuse<T>(name: &Identifier, message: String) -> Result<T> {
@@ -87,7 +87,7 @@ fn properties(node: &Node, overrides: &Properties) -> Value {
         .map(|(name, value)| (if node.config.streams.contains_key(name) { long(name) } else { name.clone() }, value));
     all.extend(given.chain(overrides.iter().map(|(name, value)| (long(name), value))).map(|(name, value)| (name, Some(value.as_str()))));
     let property = |(name, value): (&String, &Option<&str>)| {
-        let is_secret = names_a_secret(name) || name.ends_with("command") || value.is_some_and(|value| value.contains('@'));
+        let is_secret = is_secret_name(name) || name.ends_with("command") || value.is_some_and(|value| value.contains('@'));
         json!({ "name": name, "scope": "KSQL", "value": value.map(|value| if is_secret { "[hidden]" } else { value }), "editable": false, "level": null })
     };
     let overwritten: Value = overrides.keys().map(|name| long(name)).collect();
@@ -230,17 +230,17 @@ async fn source(node: &Node, caller: &Caller, engine: &Engine, source: &Source, 
 }
 
 /// The time of the task that is furthest behind, because it keeps its windows open longest.
-fn stream_time(seen: &Seen) -> Option<i64> {
+fn stream_time(seen: &QueryStatus) -> Option<i64> {
     seen.streams.as_ref()?.tasks().iter().filter_map(|task| task.stream_time).min()
 }
 
-fn progress(seen: &Seen, lag: Option<i64>) -> String {
+fn progress(seen: &QueryStatus, lag: Option<i64>) -> String {
     let time = stream_time(seen).map_or("none".to_owned(), timestamp_text);
     let lag = lag.map_or("unknown".to_owned(), |lag| lag.to_string());
     format!("state: {}, processed-records: {}, lag: {lag}, stream-time: {time}", seen.state(), seen.counters().processed)
 }
 
-fn losses(seen: &Seen) -> String {
+fn losses(seen: &QueryStatus) -> String {
     let counts = dropped(seen.counters()).map(|(reason, count)| format!("{reason}-records: {count}")).join(", ");
     counts + &seen.errors.back().map(|(time, error)| format!(", last-error: {} {error}", timestamp_text(*time))).unwrap_or_default()
 }

@@ -15,14 +15,14 @@ use ottla_sql::PersistentQuery;
 use crate::kafka::{Kafka, partitions_of};
 
 /// End offsets by topic id and partition.
-pub(crate) type Ends = BTreeMap<String, Vec<i64>>;
+pub(crate) type EndOffsets = BTreeMap<String, Vec<i64>>;
 
 /// Fetches the end offsets of the sources that the query does not read from the beginning.
-pub(crate) async fn current(kafka: &Kafka, query: &PersistentQuery, is_exactly_once: bool) -> Result<Ends, ClientError> {
+pub(crate) async fn current(kafka: &Kafka, query: &PersistentQuery, is_exactly_once: bool) -> Result<EndOffsets, ClientError> {
     ends_of(kafka, &latest_topics(query), isolation(query, is_exactly_once)).await
 }
 
-pub(crate) fn stored(query: &PersistentQuery) -> Option<&Ends> {
+pub(crate) fn stored(query: &PersistentQuery) -> Option<&EndOffsets> {
     query.start.as_ref()?.ends.as_ref()
 }
 
@@ -37,8 +37,8 @@ fn isolation(query: &PersistentQuery, is_exactly_once: bool) -> IsolationLevel {
     if reads_committed { IsolationLevel::ReadCommitted } else { IsolationLevel::ReadUncommitted }
 }
 
-async fn ends_of(kafka: &Kafka, topics: &[String], isolation: IsolationLevel) -> Result<Ends, ClientError> {
-    let mut ends = Ends::new();
+async fn ends_of(kafka: &Kafka, topics: &[String], isolation: IsolationLevel) -> Result<EndOffsets, ClientError> {
+    let mut ends = EndOffsets::new();
     for name in topics {
         // All records of a topic that does not exist yet will be new.
         let Some(topic) = kafka.describe(name).await? else { continue };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::body::{Body, Incoming};
-use ottla_resource_limits::aside;
+use ottla_resource_limits::run_blocking;
 use ottla_sql_language::Row;
 use serde_json::value::RawValue;
 use tokio::runtime::Handle;
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::json::read_row;
 use crate::plans::Pull;
-use crate::refusal::{Refusal, Result, SERVER_ERROR, unavailable};
+use crate::api_error::{ApiError, Result, SERVER_ERROR, unavailable};
 
 /// Up to this size, parsing rows does not delay other requests.
 const QUICK_BYTES: usize = 64 << 10;
@@ -26,23 +26,23 @@ const FIRST_BYTES: usize = 1 << 20;
 const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// Another server's response: a header line, then a line per row. Any line may be an error.
-pub(crate) struct Peer {
+pub(crate) struct PeerResponse {
     /// The server and its partitions, as errors name them.
     name: String,
     pull: Arc<Pull>,
     /// `None` once it is fully read.
     body: Option<Incoming>,
     /// The read timeout.
-    patience: Duration,
+    read_timeout: Duration,
     received: Vec<u8>,
     /// How many of the received bytes are whole lines.
     whole_bytes: usize,
     has_columns: bool,
 }
 
-impl Peer {
-    pub(crate) fn new(name: String, pull: Arc<Pull>, body: Incoming, patience: Duration) -> Peer {
-        Peer { name, pull, body: Some(body), patience, received: Vec::new(), whole_bytes: 0, has_columns: false }
+impl PeerResponse {
+    pub(crate) fn new(name: String, pull: Arc<Pull>, body: Incoming, read_timeout: Duration) -> PeerResponse {
+        PeerResponse { name, pull, body: Some(body), read_timeout, received: Vec::new(), whole_bytes: 0, has_columns: false }
     }
 
     /// Returns the first rows, or all of a short answer.
@@ -50,18 +50,18 @@ impl Peer {
         while self.body.is_some() && self.whole_bytes < FIRST_BYTES {
             self.receive().await?;
         }
-        if self.whole_bytes > QUICK_BYTES { aside(|| self.take_rows()) } else { self.take_rows() }
+        if self.whole_bytes > QUICK_BYTES { run_blocking(|| self.take_rows()) } else { self.take_rows() }
     }
 
-    fn failure(&self, cause: impl Display) -> Refusal {
+    fn failure(&self, cause: impl Display) -> ApiError {
         unavailable(format_args!("{}: {cause}", self.name))
     }
 
     /// Waits for the next piece of the answer, or for its end.
     async fn receive(&mut self) -> Result<()> {
         let Some(body) = &mut self.body else { return Ok(()) };
-        let next = timeout(self.patience, poll_fn(|context| Pin::new(&mut *body).poll_frame(context))).await;
-        let next = next.map_err(|_| self.failure(format_args!("no rows within {} ms", self.patience.as_millis())))?;
+        let next = timeout(self.read_timeout, poll_fn(|context| Pin::new(&mut *body).poll_frame(context))).await;
+        let next = next.map_err(|_| self.failure(format_args!("no rows within {} ms", self.read_timeout.as_millis())))?;
         let Some(frame) = next else {
             (self.body, self.whole_bytes) = (None, self.received.len());
             return Ok(());
@@ -74,7 +74,7 @@ impl Peer {
         self.received.extend_from_slice(&piece);
         if self.received.len() - self.whole_bytes > MAX_LINE_BYTES {
             let message = format!("A row of {} has more than {} MiB. Select less.", self.name, MAX_LINE_BYTES >> 20);
-            return Err(Refusal::new(SERVER_ERROR, message));
+            return Err(ApiError::new(SERVER_ERROR, message));
         }
         Ok(())
     }
@@ -88,17 +88,17 @@ impl Peer {
             let head = lines.next().unwrap_or_default();
             let names = columns.iter().map(|column| &*column.name).collect::<serde_json::Value>();
             if !serde_json::from_slice(head).is_ok_and(|head: serde_json::Value| head["columnNames"] == names) {
-                return Err(self.failure(complaint(head)));
+                return Err(self.failure(error_message(head)));
             }
             self.has_columns = true;
         }
         let row = |line| read_row(&serde_json::from_slice::<Vec<&RawValue>>(line).ok()?, columns);
-        lines.map(|line| row(line).ok_or_else(|| self.failure(complaint(line)))).collect()
+        lines.map(|line| row(line).ok_or_else(|| self.failure(error_message(line)))).collect()
     }
 }
 
 /// Extracts an error message from an unexpected line.
-fn complaint(line: &[u8]) -> String {
+fn error_message(line: &[u8]) -> String {
     let error: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
     let message = error["message"].as_str().unwrap_or("its answer does not have the columns of this query");
     let cause = message.trim_start_matches("Unable to execute pull query: ").split(". Try again").next().unwrap_or_default();
@@ -110,12 +110,12 @@ fn complaint(line: &[u8]) -> String {
 pub(crate) struct Forwarded {
     rows: VecDeque<Row>,
     /// Unfinished responses, read round-robin so that no server stalls for long.
-    unfinished: VecDeque<Peer>,
+    unfinished: VecDeque<PeerResponse>,
 }
 
 impl Forwarded {
     /// Adds the rows that were read from a server, and what it has yet to send.
-    pub(crate) fn add(&mut self, rows: Vec<Row>, peer: Peer) {
+    pub(crate) fn add(&mut self, rows: Vec<Row>, peer: PeerResponse) {
         self.rows.extend(rows);
         if peer.body.is_some() {
             self.unfinished.push_back(peer);

@@ -24,27 +24,27 @@ pub(crate) struct Guarantees {
     has_timed_out: AtomicBool,
 }
 
-pub(crate) struct Decision {
+pub(crate) struct GuaranteeChoice {
     pub(crate) is_exactly_once: bool,
     pub(crate) warning: Option<String>,
 }
 
 impl Guarantees {
     /// A replacement query keeps the guarantee of the one that it replaces.
-    pub(crate) async fn decide(&self, kafka: &Kafka, query: &PersistentQuery, replaced: Option<&PersistentQuery>) -> Decision {
+    pub(crate) async fn decide(&self, kafka: &Kafka, query: &PersistentQuery, replaced: Option<&PersistentQuery>) -> GuaranteeChoice {
         if query.has_own_guarantee {
-            return Decision { is_exactly_once: query.is_exactly_once(), warning: None };
+            return GuaranteeChoice { is_exactly_once: query.is_exactly_once(), warning: None };
         }
         let obstacle = match (replaced, conflict(&query.streams_properties())) {
-            (Some(old), _) if !old.is_exactly_once() => return Decision { is_exactly_once: false, warning: None },
-            (None, None) => self.obstacle_in_cluster(kafka, query).await,
+            (Some(old), _) if !old.is_exactly_once() => return GuaranteeChoice { is_exactly_once: false, warning: None },
+            (None, None) => self.probe_transactions(kafka, query).await,
             (_, conflict) => conflict,
         };
-        Decision { is_exactly_once: obstacle.is_none(), warning: obstacle.map(|obstacle| warning(&query.id, &obstacle)) }
+        GuaranteeChoice { is_exactly_once: obstacle.is_none(), warning: obstacle.map(|obstacle| warning(&query.id, &obstacle)) }
     }
 
     /// Probes with the query's transactional id prefix. Returns why transactions fail, if so.
-    async fn obstacle_in_cluster(&self, kafka: &Kafka, query: &PersistentQuery) -> Option<String> {
+    async fn probe_transactions(&self, kafka: &Kafka, query: &PersistentQuery) -> Option<String> {
         if let Some(shortage) = shortage_of_replicas(kafka).await {
             return Some(shortage);
         }

@@ -7,12 +7,12 @@ use anyhow::{Context, anyhow, bail};
 use ottla_security::internal::read_text;
 use ottla_sql::{Engine, Properties, Sandbox};
 use ottla_sql_language::ast::Statement;
-use ottla_sql_language::{Piece, SqlResult};
+use ottla_sql_language::{StatementText, SqlResult};
 use ottla_wire::internal::Collect;
 
 use crate::config::Config;
 use crate::kafka::Kafka;
-use crate::refusal::{BAD_STATEMENT, Refusal};
+use crate::api_error::{BAD_STATEMENT, ApiError};
 use crate::session::{Session, statements_of};
 
 type Step<'a> = &'a dyn Fn(&mut Engine, &Statement, &str, &Properties) -> SqlResult<ottla_sql::Applied>;
@@ -24,7 +24,7 @@ pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Confi
     let (topics, mut rehearsed) = (kafka.topics(), engine.clone());
     let sandbox = Sandbox::over(&topics);
     let in_file = |(line, refusal)| anyhow!("{file}, the statement at line {line}: {refusal}");
-    run(&pieces, &mut rehearsed, config, &|engine, statement, text, session| engine.rehearse(statement, text, session, &sandbox))
+    run(&pieces, &mut rehearsed, config, &|engine, statement, text, session| engine.dry_run(statement, text, session, &sandbox))
         .map_err(in_file)?;
     if rehearsed.queries().next().is_none() {
         bail!("{file} has no persistent query; add CREATE ... AS SELECT or INSERT INTO ... SELECT");
@@ -64,19 +64,19 @@ fn renumbered<'a>(engine: &'a Engine, groups: &'a BTreeSet<String>) -> Option<(&
 }
 
 /// An error comes with the line of its statement.
-fn run(pieces: &[Piece<'_>], engine: &mut Engine, config: &Config, step: Step<'_>) -> Result<(), (u32, Refusal)> {
+fn run(pieces: &[StatementText<'_>], engine: &mut Engine, config: &Config, step: Step<'_>) -> Result<(), (u32, ApiError)> {
     let mut session = Session::default();
     pieces.iter().try_for_each(|piece| {
         let mut one = || {
             let (text, statement) = session.prepare(piece.text, engine, config)?;
             match statement {
-                _ if session.obey(&statement, config)? => Ok(()),
+                _ if session.apply_local(&statement, config)? => Ok(()),
                 Statement::CreateSource(_) | Statement::CreateAsSelect(_) | Statement::InsertInto(_) | Statement::CreateType { .. } => {
                     Ok(step(engine, &statement, &text, &session.properties).map(drop)?)
                 }
                 // The file runs at every start, so statements that delete or insert values are not
                 // allowed.
-                _ => Err(Refusal::new(
+                _ => Err(ApiError::new(
                     BAD_STATEMENT,
                     "a queries file may hold only CREATE STREAM, TABLE and TYPE, INSERT INTO ... SELECT, SET and DEFINE",
                 )),

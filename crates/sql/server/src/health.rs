@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::lag::lag;
 use crate::node::Node;
-use crate::refusal::{NOT_FOUND, Refusal, Result};
+use crate::api_error::{NOT_FOUND, ApiError, Result};
 
 /// The ksqlDB version that the server is compatible with. Clients check it.
 const KSQLDB_VERSION: &str = "8.5.0";
@@ -58,7 +58,7 @@ pub(crate) fn status(node: &Node, id: &str) -> Result<Value> {
         .statuses
         .get(id)
         .or_else(|| ledger.statuses.iter().find(|(known, _)| known.replace('`', "").eq_ignore_ascii_case(id)).map(|(_, it)| it));
-    let status = found.ok_or_else(|| Refusal::new(NOT_FOUND, "Command not found"))?;
+    let status = found.ok_or_else(|| ApiError::new(NOT_FOUND, "Command not found"))?;
     Ok(json!({ "status": "SUCCESS", "message": status.message, "queryId": status.query_id }))
 }
 
@@ -146,7 +146,7 @@ pub(crate) async fn metrics(node: &Node, format: Format) -> String {
         "Persistent queries by their state.",
         ["RUNNING", "PAUSED", "ERROR", "UNRESPONSIVE"].map(in_state),
     );
-    let each = |value: fn(&crate::persistent::Seen) -> f64| queries.iter().map(move |(id, seen)| (Labels::one("query", id), value(seen)));
+    let each = |value: fn(&crate::persistent::QueryStatus) -> f64| queries.iter().map(move |(id, seen)| (Labels::one("query", id), value(seen)));
     text.counter("ottla_sql_query_records", "Records that a query has processed.", each(|seen| seen.counters().processed as f64));
     text.counter("ottla_sql_query_failures", "How often a query has failed.", each(|seen| seen.failures as f64));
     text.gauge(

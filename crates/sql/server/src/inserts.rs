@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use hyper::{Request, Response};
 use ottla_client::ProducerRecord;
-use ottla_resource_limits::aside;
+use ottla_resource_limits::run_blocking;
 use ottla_service::caller::{AclOperation, Caller};
 use ottla_service::streamed::{Upload, continue_body};
 use ottla_sql::{Inserter, NewRecord};
@@ -16,11 +16,11 @@ use ottla_sql_language::{Column, Namespace, ROWTIME, SqlType, Value};
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use crate::answer::{DELIMITED, Media};
-use crate::json::{Sender, read_object, read_value, sql_name};
-use crate::node::{Node, View};
-use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result, SERVER_ERROR, SHUTTING_DOWN, blocking, response};
-use crate::rights;
+use crate::query_response::{DELIMITED, Media};
+use crate::json::{ValueOrigin, read_object, read_value, sql_name};
+use crate::node::{Node, CatalogView};
+use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, ApiError, Result, SERVER_ERROR, SHUTTING_DOWN, blocking, response};
+use crate::permissions;
 use crate::session::{Arguments, Session, read_body};
 
 const MAX_LINE_BYTES: usize = 16 << 20;
@@ -28,10 +28,10 @@ const ACKS_AT_ONCE: u64 = 4_096;
 
 pub(crate) async fn insert_values(node: &Arc<Node>, insert: InsertValues, session: &Session) -> Result<()> {
     let (view, properties, now, target) = (node.view(), session.properties.clone(), node.kafka.clock.now_ms(), insert.target.name.clone());
-    let failed = |refusal: Refusal| Refusal::new(refusal.code, format!("Failed to insert values into '{target}'. {refusal}"));
+    let failed = |refusal: ApiError| ApiError::new(refusal.code, format!("Failed to insert values into '{target}'. {refusal}"));
     let engine = node.engine_of(&session.caller, &view.engine)?;
     if let Some(source) = engine.source(&target) {
-        rights::on_topic(&session.caller, AclOperation::Write, &source.topic)?;
+        permissions::on_topic(&session.caller, AclOperation::Write, &source.topic)?;
         check_topic(node, &source.topic).await.map_err(failed)?;
     }
     let record = blocking(move || Ok(engine.insert_values(&insert, &properties, now)?)).await?;
@@ -42,9 +42,9 @@ pub(crate) async fn insert_values(node: &Arc<Node>, insert: InsertValues, sessio
 
 /// Fails fast for a missing topic, for which the producer would wait until it times out.
 async fn check_topic(node: &Node, topic: &str) -> Result<()> {
-    match node.kafka.describe(topic).await.map_err(|error| Refusal::new(SERVER_ERROR, error))? {
+    match node.kafka.describe(topic).await.map_err(|error| ApiError::new(SERVER_ERROR, error))? {
         Some(_) => Ok(()),
-        None => Err(Refusal::new(BAD_STATEMENT, format!("The topic {topic} does not exist any more. Create it again."))),
+        None => Err(ApiError::new(BAD_STATEMENT, format!("The topic {topic} does not exist any more. Create it again."))),
     }
 }
 
@@ -55,20 +55,20 @@ async fn write(node: &Node, records: &[NewRecord]) -> (u64, Result<()>) {
         let record =
             ProducerRecord { topic, timestamp: Some(*timestamp), key: key.as_deref(), value: value.as_deref(), ..Default::default() };
         if let Err(error) = node.producer.check_size(&record) {
-            outcome = Err(Refusal::new(BAD_STATEMENT, error));
+            outcome = Err(ApiError::new(BAD_STATEMENT, error));
             break;
         }
         match node.producer.send(record).await {
             Ok(delivery) => deliveries.push(delivery),
             Err(error) => {
-                outcome = Err(Refusal::new(SERVER_ERROR, error));
+                outcome = Err(ApiError::new(SERVER_ERROR, error));
                 break;
             }
         }
     }
     for delivery in deliveries {
         if let Err(error) = delivery.wait().await {
-            outcome = Err(Refusal::new(SERVER_ERROR, error));
+            outcome = Err(ApiError::new(SERVER_ERROR, error));
             break;
         }
         written += 1;
@@ -87,7 +87,7 @@ impl Lines {
     /// Returns one or more whole lines, or `None` at the end. Cancel-safe.
     async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         while let Some(upload) = &mut self.upload {
-            let Some(piece) = upload.next().await.map_err(|error| Refusal::new(BAD_REQUEST, error))? else {
+            let Some(piece) = upload.next().await.map_err(|error| ApiError::new(BAD_REQUEST, error))? else {
                 self.upload = None;
                 break;
             };
@@ -97,7 +97,7 @@ impl Lines {
                 return Ok(Some(std::mem::replace(&mut self.rest, rest)));
             }
             if self.rest.len() > MAX_LINE_BYTES {
-                return Err(Refusal::new(BAD_REQUEST, format!("A line may have {MAX_LINE_BYTES} bytes.")));
+                return Err(ApiError::new(BAD_REQUEST, format!("A line may have {MAX_LINE_BYTES} bytes.")));
             }
         }
         Ok(Some(std::mem::take(&mut self.rest)).filter(|rest| !rest.is_empty()))
@@ -106,13 +106,13 @@ impl Lines {
 
 pub(crate) async fn stream(node: &Arc<Node>, request: &mut Request<Bytes>) -> Result<Response<Bytes>> {
     let mut lines = Lines { upload: Upload::of(request), rest: Vec::new() };
-    let late = |_| Refusal::of_status(hyper::StatusCode::REQUEST_TIMEOUT, "The first line of the request did not arrive in time");
+    let late = |_| ApiError::of_status(hyper::StatusCode::REQUEST_TIMEOUT, "The first line of the request did not arrive in time");
     let mut first = tokio::time::timeout(node.config.command_timeout, lines.next()).await.map_err(late)??.unwrap_or_default();
     let rows = first.split_off(first.iter().position(|byte| *byte == b'\n').unwrap_or(first.len()));
-    let arguments: Arguments = aside(|| read_body(&first))?;
-    let session = aside(|| Session::of(&arguments, &node.config, Caller::of(request)))?;
+    let arguments: Arguments = run_blocking(|| read_body(&first))?;
+    let session = run_blocking(|| Session::of(&arguments, &node.config, Caller::of(request)))?;
     let target =
-        sql_name(&arguments.target.ok_or_else(|| Refusal::new(BAD_REQUEST, "The first line must name the stream as \"target\"."))?);
+        sql_name(&arguments.target.ok_or_else(|| ApiError::new(BAD_REQUEST, "The first line must name the stream as \"target\"."))?);
     let view = node.view_with(&target).await;
     let inserter = inserter_for(node, &view, &target, &session).await?;
     check_topic(node, &inserter.source().topic).await?;
@@ -168,10 +168,10 @@ impl Acks {
     }
 }
 
-async fn inserter_for(node: &Node, view: &View, target: &str, session: &Session) -> Result<Arc<Inserter>> {
+async fn inserter_for(node: &Node, view: &CatalogView, target: &str, session: &Session) -> Result<Arc<Inserter>> {
     let engine = node.engine_of(&session.caller, &view.engine)?;
     if let Some(source) = engine.source(target) {
-        rights::on_topic(&session.caller, AclOperation::Write, &source.topic)?;
+        permissions::on_topic(&session.caller, AclOperation::Write, &source.topic)?;
     }
     let (target, properties) = (Identifier::new(target), session.properties.clone());
     blocking(move || Ok(Arc::new(engine.inserter(&target, &properties)?))).await
@@ -186,11 +186,11 @@ async fn take_rows(
     acks: &mut Acks,
 ) -> Result<()> {
     let (mut stopping, topics) = (node.stopping.subscribe(), [inserter.source().topic.clone()]);
-    let mut lost = pin!(session.caller.loses(AclOperation::Write, &topics));
+    let mut lost = pin!(session.caller.until_revoked(AclOperation::Write, &topics));
     loop {
         let (view, known) = (node.view(), Arc::clone(inserter.source()));
         let Some(source) = view.engine.source(&known.name).filter(|source| source.topic == known.topic) else {
-            return Err(Refusal::new(BAD_STATEMENT, format!("{} was dropped.", known.name)));
+            return Err(ApiError::new(BAD_STATEMENT, format!("{} was dropped.", known.name)));
         };
         // With the old columns and formats, a row would lose its new values, or be unreadable.
         if !Arc::ptr_eq(source, &known) {
@@ -210,7 +210,7 @@ async fn take_rows(
         rows = loop {
             tokio::select! {
                 biased;
-                _ = stopping.wait_for(|stopping| *stopping) => return Err(Refusal::new(SHUTTING_DOWN, "The server is shutting down.")),
+                _ = stopping.wait_for(|stopping| *stopping) => return Err(ApiError::new(SHUTTING_DOWN, "The server is shutting down.")),
                 denied = &mut lost => return Err(denied.into()),
                 sent = acks.send(), if acks.sent < acks.written => if sent.is_none() {
                     return Ok(());
@@ -225,14 +225,14 @@ async fn take_rows(
 }
 
 fn record(inserter: &Inserter, line: &[u8], now: i64) -> Result<NewRecord> {
-    let refuse = |message: String| Refusal::new(BAD_REQUEST, message);
+    let refuse = |message: String| ApiError::new(BAD_REQUEST, message);
     let schema = &inserter.source().schema;
     let is_column = |name: &str| schema.columns.iter().any(|column| &*column.name == name);
     let given = str::from_utf8(line).ok().and_then(|line| read_object(line, sql_name, &is_column));
     let mut given = given.ok_or_else(|| refuse("Invalid JSON in inserts stream".to_owned()))?;
     let mut take = |Column { name, sql_type, namespace }: &Column| match given
         .remove(&**name)
-        .map(|json| read_value(json, sql_type, Sender::Client))
+        .map(|json| read_value(json, sql_type, ValueOrigin::Client))
     {
         None | Some(Some(Value::Null)) if *namespace == Namespace::Key => Err(refuse(format!("Key field must be specified: {name}"))),
         None => Ok(Value::Null),

@@ -79,14 +79,14 @@ pub(crate) fn for_server(value: &Value) -> Value {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sender {
+pub(crate) enum ValueOrigin {
     Client,
     /// Another server, which encodes with [`for_server`].
     Server,
 }
 
 /// The value that the JSON stands for, or `None` if it does not fit the type.
-pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: Sender) -> Option<Value> {
+pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: ValueOrigin) -> Option<Value> {
     let text = json.get();
     if text == "null" {
         return Some(Value::Null);
@@ -100,13 +100,13 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: Sender) ->
         }
         SqlType::Double => text.parse().ok().filter(|number: &f64| number.is_finite()).map(Value::Double),
         // Rounding up, or a record in Protobuf, can give a decimal digits that its type lacks.
-        SqlType::Decimal { .. } if sender == Sender::Server => text.parse::<BigDecimal>().ok().map(Value::from),
+        SqlType::Decimal { .. } if sender == ValueOrigin::Server => text.parse::<BigDecimal>().ok().map(Value::from),
         SqlType::Decimal { precision, scale } => read_decimal(text.trim_matches('"'), *precision, *scale),
         SqlType::String => serde_json::from_str::<String>(text).ok().map(Value::from),
         SqlType::Bytes => STANDARD.decode(serde_json::from_str::<String>(text).ok()?).ok().map(|bytes| Value::Bytes(bytes.into())),
-        SqlType::Date if sender == Sender::Server => text.parse().ok().map(Value::Date),
-        SqlType::Time if sender == Sender::Server => text.parse().ok().map(Value::Time),
-        SqlType::Timestamp if sender == Sender::Server => text.parse().ok().map(Value::Timestamp),
+        SqlType::Date if sender == ValueOrigin::Server => text.parse().ok().map(Value::Date),
+        SqlType::Time if sender == ValueOrigin::Server => text.parse().ok().map(Value::Time),
+        SqlType::Timestamp if sender == ValueOrigin::Server => text.parse().ok().map(Value::Timestamp),
         SqlType::Date | SqlType::Time | SqlType::Timestamp => {
             coerce(&serde_json::from_str::<String>(text).ok()?.into(), &SqlType::String, sql_type)
         }
@@ -123,7 +123,7 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: Sender) ->
             entries.collect::<Option<Vec<_>>>().map(Value::map)
         }
         SqlType::Struct(fields) => {
-            let name_of: fn(&str) -> String = if sender == Sender::Server { str::to_owned } else { sql_name };
+            let name_of: fn(&str) -> String = if sender == ValueOrigin::Server { str::to_owned } else { sql_name };
             let given = read_object(text, name_of, &|name| sql_type.field(name).is_some())?;
             let read = |name: &str, sql_type| given.get(name).map_or(Some(Value::Null), |value| read_value(value, sql_type, sender));
             fields.iter().map(|field| read(&field.name, &field.sql_type)).collect::<Option<_>>().map(Value::Struct)
@@ -158,7 +158,7 @@ fn read_decimal(text: &str, precision: u32, scale: u32) -> Option<Value> {
 /// A row from another server.
 pub(crate) fn read_row(values: &[&RawValue], columns: &[Column]) -> Option<Row> {
     let values = Some(values).filter(|values| values.len() == columns.len())?;
-    values.iter().zip(columns).map(|(value, column)| read_value(value, &column.sql_type, Sender::Server)).collect()
+    values.iter().zip(columns).map(|(value, column)| read_value(value, &column.sql_type, ValueOrigin::Server)).collect()
 }
 
 /// The name that a key stands for by the rules of SQL: in upper case, unless it is in quotes.
@@ -211,7 +211,7 @@ mod tests {
         let text = r#"[true,9007199254740993,[1.0E10,"NaN",null],1234567890123456789012345678.10,"AAE=","2026-03-07","14:30","2026-03-07T14:30:00.001",{"2":{"x":"\n"},"1":null}]"#;
         let (columns, mut out) = (parse_schema(schema, &NoTypes).unwrap().columns, Vec::new());
         let given = serde_json::from_str::<Vec<&RawValue>>(text).unwrap().into_iter().zip(&columns);
-        let row: Row = given.map(|(json, column)| read_value(json, &column.sql_type, Sender::Client).unwrap()).collect();
+        let row: Row = given.map(|(json, column)| read_value(json, &column.sql_type, ValueOrigin::Client).unwrap()).collect();
         write_row(&mut out, &row, &columns);
         assert_eq!(String::from_utf8(out).unwrap(), text);
         assert_eq!(forwarded(&row, &columns), Some(row));
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_from_another_server_is_the_one_that_it_has() {
+    fn forwarded_rows_round_trip_exactly() {
         let schema = "a ARRAY<DECIMAL(2, 1)>, b STRUCT<t TIME>, c MAP<DATE, TIMESTAMP>";
         let decimals = ["10", "1.55", "1.50"].map(|text| Value::from(text.parse::<BigDecimal>().unwrap()));
         let row = vec![
@@ -236,12 +236,12 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_would_change_is_refused() {
+    fn lossy_values_are_rejected() {
         for (text, sql_type) in
             [("1.5", "INT"), ("2147483648", "INT"), ("1", "STRING"), ("1.234", "DECIMAL(9, 2)"), ("1e999999999", "DECIMAL(9, 2)")]
         {
             let json = RawValue::from_string(text.to_owned()).unwrap();
-            assert_eq!(read_value(&json, &parse_type(sql_type, &NoTypes).unwrap(), Sender::Client), None, "{text}");
+            assert_eq!(read_value(&json, &parse_type(sql_type, &NoTypes).unwrap(), ValueOrigin::Client), None, "{text}");
         }
     }
 }

@@ -132,7 +132,7 @@ impl Kafka {
     }
 
     pub(crate) fn topics(&self) -> BlockingTopics {
-        BlockingTopics { kafka: self.clone(), created: Mutex::default(), was_overtaken: AtomicBool::new(false) }
+        BlockingTopics { kafka: self.clone(), created: Mutex::default(), lost_create_race: AtomicBool::new(false) }
     }
 
     async fn info(&self, topic: &str) -> Result<Option<TopicInfo>, ClientError> {
@@ -154,7 +154,7 @@ pub(crate) fn partitions_of(topic: &TopicDescription) -> Vec<TopicPartition> {
 pub(crate) struct BlockingTopics {
     kafka: Kafka,
     created: Mutex<Vec<String>>,
-    was_overtaken: AtomicBool,
+    lost_create_race: AtomicBool,
 }
 
 impl BlockingTopics {
@@ -163,8 +163,8 @@ impl BlockingTopics {
     }
 
     /// Whether a topic creation lost a race: the topic already existed.
-    pub(crate) fn was_overtaken(&self) -> bool {
-        self.was_overtaken.load(Ordering::Relaxed)
+    pub(crate) fn lost_create_race(&self) -> bool {
+        self.lost_create_race.load(Ordering::Relaxed)
     }
 }
 
@@ -184,7 +184,7 @@ impl Topics for BlockingTopics {
         self.kafka
             .runtime
             .block_on(self.kafka.create(topic))
-            .inspect_err(|error| self.was_overtaken.store(error.is(ErrorCode::TopicAlreadyExists), Ordering::Relaxed))
+            .inspect_err(|error| self.lost_create_race.store(error.is(ErrorCode::TopicAlreadyExists), Ordering::Relaxed))
             .map_err(|error| format!("Failed to create the Kafka topic {name}: {error}"))?;
         self.created.lock().push(name.clone());
         Ok(())

@@ -10,16 +10,16 @@ use ottla_wire::internal::Collect;
 use tokio::time::timeout;
 
 use crate::kafka::{Kafka, partitions_of};
-use crate::persistent::Seen;
+use crate::persistent::QueryStatus;
 
 /// A metrics scrape must not hang on unreachable brokers.
-const ASK_WITHIN: Duration = Duration::from_secs(2);
+const LAG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the lag of the query's local tasks, or else of its group. `None` if unknown.
-pub(crate) async fn lag(kafka: &Kafka, query: &PersistentQuery, seen: &Seen) -> Option<i64> {
+pub(crate) async fn lag(kafka: &Kafka, query: &PersistentQuery, seen: &QueryStatus) -> Option<i64> {
     match &seen.streams {
         Some(streams) if streams.state() == StreamsState::Running || !streams.tasks().is_empty() => Some(streams.lag()),
-        _ => timeout(ASK_WITHIN, group_lag(kafka, query)).await.ok().flatten(),
+        _ => timeout(LAG_TIMEOUT, group_lag(kafka, query)).await.ok().flatten(),
     }
 }
 

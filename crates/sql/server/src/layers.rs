@@ -7,7 +7,7 @@ use tracing::warn;
 use crate::config::STREAMS;
 
 /// What ksqlDB's own scripts set.
-const OF_SCRIPTS: [&str; 2] = ["ksql.log.dir", "ksql.server.install.dir"];
+const SCRIPT_KEYS: [&str; 2] = ["ksql.log.dir", "ksql.server.install.dir"];
 
 /// Applies overrides. A key also replaces its `ksql.streams.` form, which would otherwise win. TLS
 /// keys do not, because unprefixed they configure the listeners.
@@ -28,7 +28,7 @@ pub fn java_properties() -> anyhow::Result<Properties> {
     };
     let mut all = securing::of_java_options(is_own)?;
     let idle: Vec<String> = all.extract_if(.., |name, _| !securing::secures(name)).map(|(name, _)| name).collect();
-    for name in idle.iter().filter(|name| !OF_SCRIPTS.contains(&name.as_str())) {
+    for name in idle.iter().filter(|name| !SCRIPT_KEYS.contains(&name.as_str())) {
         warn!("-D{name} has no effect in Java's options; set it in the server's file, or with --override");
     }
     Ok(all)

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// The format of the entries that this release writes.
 pub(crate) const FORMAT: u32 = 1;
 /// The number of recent entries whose outcome a writer can look up.
-const REMEMBERED: usize = 1_000;
+const MAX_OUTCOMES: usize = 1_000;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Entry {
@@ -35,8 +35,8 @@ pub(crate) enum Action {
 }
 
 #[derive(Clone)]
-pub(crate) enum Fate {
-    Counted { offset: i64, applied: Applied },
+pub(crate) enum EntryOutcome {
+    Accepted { offset: i64, applied: Applied },
     Lost,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Ledger {
     pub(crate) is_terminated: bool,
     /// The number of skipped records that are not entries.
     pub(crate) strays: u64,
-    fates: VecDeque<(String, Fate)>,
+    outcomes: VecDeque<(String, EntryOutcome)>,
 }
 
 impl Ledger {
@@ -71,7 +71,7 @@ impl Ledger {
             resumes: BTreeMap::new(),
             is_terminated: false,
             strays: 0,
-            fates: VecDeque::new(),
+            outcomes: VecDeque::new(),
         }
     }
 
@@ -89,23 +89,23 @@ impl Ledger {
         if entry.follows > self.counted {
             return Err(format!("has lost statements before offset {offset}; restore it from a backup, or choose another ksql.service.id"));
         }
-        let fate = match entry.action {
-            _ if entry.follows < self.counted || self.is_terminated => Fate::Lost,
+        let outcome_of = match entry.action {
+            _ if entry.follows < self.counted || self.is_terminated => EntryOutcome::Lost,
             Action::Command(command) => {
                 let refused = |error| format!("has a statement at offset {offset} that this server cannot carry out: {error}");
-                Fate::Counted { offset, applied: self.apply(&command).map_err(refused)? }
+                EntryOutcome::Accepted { offset, applied: self.apply(&command).map_err(refused)? }
             }
             Action::Terminate {} => {
                 self.is_terminated = true;
                 self.retired.extend(self.engine.queries().map(|query| query.application_id.clone()));
-                Fate::Counted { offset, applied: Applied::default() }
+                EntryOutcome::Accepted { offset, applied: Applied::default() }
             }
         };
-        self.counted += u64::from(matches!(fate, Fate::Counted { .. }));
-        if self.fates.len() == REMEMBERED {
-            self.fates.pop_front();
+        self.counted += u64::from(matches!(outcome_of, EntryOutcome::Accepted { .. }));
+        if self.outcomes.len() == MAX_OUTCOMES {
+            self.outcomes.pop_front();
         }
-        self.fates.push_back((entry.token, fate));
+        self.outcomes.push_back((entry.token, outcome_of));
         Ok(())
     }
 
@@ -118,8 +118,8 @@ impl Ledger {
         Ok(applied)
     }
 
-    pub(crate) fn fate(&self, token: &str) -> Option<Fate> {
-        self.fates.iter().find(|(known, _)| known == token).map(|(_, fate)| fate.clone())
+    pub(crate) fn outcome_of(&self, token: &str) -> Option<EntryOutcome> {
+        self.outcomes.iter().find(|(known, _)| known == token).map(|(_, outcome_of)| outcome_of.clone())
     }
 
     /// The queries that should run, and for each whether it is paused and how often it was resumed.
@@ -163,13 +163,13 @@ mod tests {
     }
 
     #[test]
-    fn of_two_entries_that_were_planned_at_once_only_the_first_counts() {
+    fn only_the_first_of_two_concurrent_entries_is_accepted() {
         let mut ledger = ledger();
         let (first, second) = (entry(&ledger, "a", "CREATE TYPE A AS INT;"), entry(&ledger, "b", "CREATE TYPE B AS INT;"));
         for (offset, value) in [&first, &second].into_iter().enumerate() {
             ledger.take(offset as i64, value).unwrap();
         }
-        assert!(matches!((ledger.fate("a"), ledger.fate("b")), (Some(Fate::Counted { offset: 0, .. }), Some(Fate::Lost))));
+        assert!(matches!((ledger.outcome_of("a"), ledger.outcome_of("b")), (Some(EntryOutcome::Accepted { offset: 0, .. }), Some(EntryOutcome::Lost))));
         assert_eq!(ledger.engine.types().map(|(name, _)| &**name).collect::<Vec<_>>(), ["A"]);
     }
 

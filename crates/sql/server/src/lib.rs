@@ -3,9 +3,9 @@
 //! | File | Job |
 //! |---|---|
 //! | `server`, `config`, `headless` | startup, shutdown and configuration |
-//! | `rest`, `health`, `refusal`, `session` | routes, errors, and what a request sets |
+//! | `rest`, `health`, `api_error`, `session` | routes, errors, and what a request sets |
 //! | `statements`, `describe`, `windows`, `connectors`, `assertions`, `termination` | what `/ksql` does |
-//! | `select`, `plans`, `pull`, `look_up`, `forwarded`, `push`, `print`, `outbox`, `answer`, `json`, `inserts` | rows out and in |
+//! | `select`, `plans`, `pull`, `look_up`, `forwarded`, `push`, `print`, `outbox`, `query_response`, `json`, `inserts` | rows out and in |
 //! | `node`, `commands`, `ledger` | shared state, the command topic, and its state machine |
 //! | `persistent`, `lag`, `leftovers`, `processing_log`, `kafka` | running queries, and cleaning up after them |
 //! | `guarantee`, `first_offsets` | whether a new query runs exactly once, and where it begins |
@@ -18,9 +18,9 @@
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
-mod answer;
+mod query_response;
 mod assertions;
-mod beside;
+mod colocated;
 mod budgets;
 mod commands;
 mod config;
@@ -48,11 +48,11 @@ mod print;
 mod processing_log;
 mod pull;
 mod push;
-mod refusal;
+mod api_error;
 mod registries;
 mod rest;
 mod retries;
-mod rights;
+mod permissions;
 mod select;
 mod server;
 mod session;
@@ -61,7 +61,7 @@ mod termination;
 mod transients;
 mod windows;
 
-pub use beside::COMPANION;
+pub use colocated::SERVICE;
 pub use config::{DEFAULT_PORT, JAVA_OPTIONS, SUBSTITUTION, VARIABLES};
 pub use layers::{java_properties, overlay};
 pub use server::{Server, StartError};

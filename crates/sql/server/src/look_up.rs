@@ -11,12 +11,12 @@ use tokio::runtime::Handle;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout_at;
 
-use crate::answer::Event;
+use crate::query_response::Event;
 use crate::config::Config;
 use crate::forwarded::Forwarded;
 use crate::json::for_server;
 use crate::outbox::Outbox;
-use crate::refusal::{Refusal, Result, SERVER_ERROR, unavailable};
+use crate::api_error::{ApiError, Result, SERVER_ERROR, unavailable};
 
 /// The limits on the first batch of rows.
 pub(crate) const FIRST_ROWS: usize = 64;
@@ -24,15 +24,15 @@ const FIRST_BYTES: usize = 256 << 10;
 /// How long the first batch may occupy a request thread.
 const FIRST_TIME: Duration = Duration::from_millis(20);
 
-pub(crate) fn refusal(error: StreamsError) -> Refusal {
-    if matches!(error, StreamsError::Unavailable(_)) { unavailable(error) } else { Refusal::new(SERVER_ERROR, error) }
+pub(crate) fn refusal(error: StreamsError) -> ApiError {
+    if matches!(error, StreamsError::Unavailable(_)) { unavailable(error) } else { ApiError::new(SERVER_ERROR, error) }
 }
 
 pub(crate) struct LookUp {
     pub(crate) config: Arc<Config>,
     pub(crate) schema: Arc<LogicalSchema>,
     /// The rows of other servers, which come first.
-    pub(crate) theirs: Forwarded,
+    pub(crate) remote_rows: Forwarded,
     pub(crate) own: PullRows,
     /// How many more rows LIMIT allows.
     pub(crate) left: usize,
@@ -41,7 +41,7 @@ pub(crate) struct LookUp {
     /// Extended by the time spent waiting for the client or other servers.
     pub(crate) deadline: Instant,
     /// A row that was too large to be among the first.
-    pub(crate) put_off: Option<Row>,
+    pub(crate) deferred_row: Option<Row>,
 }
 
 enum Step {
@@ -52,14 +52,14 @@ enum Step {
 
 impl LookUp {
     fn step(&mut self, now: Instant) -> Result<Step> {
-        if let Some(row) = self.put_off.take() {
+        if let Some(row) = self.deferred_row.take() {
             return Ok(Step::Row(row));
         }
         if self.left == 0 {
             return Ok(Step::End);
         }
-        let may_wait = !self.theirs.is_complete();
-        let forwarded = self.theirs.next_row()?;
+        let may_wait = !self.remote_rows.is_complete();
+        let forwarded = self.remote_rows.next_row()?;
         if may_wait {
             self.deadline += now.elapsed();
         }
@@ -68,7 +68,7 @@ impl LookUp {
             Some(row) => row,
             None if now > self.deadline => return Err(budgets.refusal(&OverBudget::Deadline)),
             None => {
-                let _turn = (!self.is_plain).then(|| turn(&self.config, self.deadline)).transpose()?;
+                let _turn = (!self.is_plain).then(|| acquire_permit(&self.config, self.deadline)).transpose()?;
                 match self.own.step(Some(self.deadline)) {
                     None => return Ok(Step::End),
                     Some(Ok(None)) => return Ok(Step::Dropped),
@@ -91,7 +91,7 @@ impl LookUp {
                 Step::Row(row) => {
                     bytes += row_bytes(&row, &self.schema.columns);
                     if bytes > FIRST_BYTES {
-                        self.put_off = Some(row);
+                        self.deferred_row = Some(row);
                         break;
                     }
                     events.push(Event::Row(row));
@@ -130,8 +130,8 @@ impl LookUp {
 }
 
 /// Blocks until the query gets a permit to compute a row.
-fn turn(config: &Config, deadline: Instant) -> Result<SemaphorePermit<'_>> {
-    let turns = &config.budgets.pull_turns;
+fn acquire_permit(config: &Config, deadline: Instant) -> Result<SemaphorePermit<'_>> {
+    let turns = &config.budgets.pull_permits;
     let waited = || Handle::current().block_on(timeout_at(deadline.into(), turns.acquire())).ok()?.ok();
     turns.try_acquire().ok().or_else(waited).ok_or_else(|| config.budgets.refusal(&OverBudget::Deadline))
 }

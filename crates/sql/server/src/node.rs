@@ -6,13 +6,13 @@ use std::sync::atomic::AtomicU64;
 use ottla_client::Producer;
 use ottla_security::internal::http_client::HttpClient;
 use ottla_service::caller::Caller;
-use ottla_service::shares::Shares;
+use ottla_service::shares::FairQuota;
 use ottla_sql::Engine;
 use ottla_sql_formats::SchemaRegistry;
 use ottla_wire::internal::sync::RwLock;
 use tokio::sync::watch;
 
-use crate::commands::Commands;
+use crate::commands::CommandTopic;
 use crate::config::Config;
 use crate::connectors::Connectors;
 use crate::guarantee::Guarantees;
@@ -21,18 +21,18 @@ use crate::ledger::Ledger;
 use crate::persistent::{Persistent, declared_topics};
 use crate::plans::Plans;
 use crate::processing_log;
-use crate::refusal::{BAD_STATEMENT, Refusal, Result};
+use crate::api_error::{BAD_STATEMENT, ApiError, Result};
 use crate::registries::Registries;
 use crate::transients::Transients;
 
-pub(crate) struct View {
+pub(crate) struct CatalogView {
     pub(crate) engine: Engine,
     pub(crate) plans: Plans,
 }
 
-impl View {
-    pub(crate) fn new(engine: Engine) -> Arc<View> {
-        Arc::new(View { engine, plans: Plans::default() })
+impl CatalogView {
+    pub(crate) fn new(engine: Engine) -> Arc<CatalogView> {
+        Arc::new(CatalogView { engine, plans: Plans::default() })
     }
 }
 
@@ -52,24 +52,24 @@ pub(crate) struct Node {
     pub(crate) producer: Producer,
     pub(crate) registries: Registries,
     pub(crate) connectors: Connectors,
-    pub(crate) commands: Commands,
+    pub(crate) commands: CommandTopic,
     pub(crate) persistent: Arc<Persistent>,
     pub(crate) guarantees: Guarantees,
     pub(crate) transients: Transients,
-    pub(crate) view: RwLock<Arc<View>>,
+    pub(crate) view: RwLock<Arc<CatalogView>>,
     /// Calls the other servers, which have the same scheme as this one.
     pub(crate) peers: HttpClient,
     pub(crate) scheme: &'static str,
     /// This server's advertised `HOST:PORT`.
     pub(crate) address: String,
     /// Slots for pull queries that wait for another server, the disk or their client.
-    pub(crate) slow_pulls: Arc<Shares>,
+    pub(crate) slow_pulls: Arc<FairQuota>,
     pub(crate) counts: Counts,
     pub(crate) stopping: watch::Sender<bool>,
 }
 
 impl Node {
-    pub(crate) fn view(&self) -> Arc<View> {
+    pub(crate) fn view(&self) -> Arc<CatalogView> {
         Arc::clone(&self.view.read())
     }
 
@@ -83,7 +83,7 @@ impl Node {
     }
 
     /// Returns a snapshot, first catching up with the command topic if `source` is unknown.
-    pub(crate) async fn view_with(&self, source: &str) -> Arc<View> {
+    pub(crate) async fn view_with(&self, source: &str) -> Arc<CatalogView> {
         if self.view().engine.source(source).is_none() {
             let _ = self.commands.catch_up().await;
         }
@@ -92,12 +92,12 @@ impl Node {
 
     /// Brings the view and the running queries into line with the ledger.
     pub(crate) fn follow(&self, ledger: &Ledger) {
-        *self.view.write() = View::new(ledger.engine.clone());
+        *self.view.write() = CatalogView::new(ledger.engine.clone());
         self.persistent.reconcile(ledger.wanted(), &declared_topics(&ledger.engine));
         for transient in self.transients.all() {
             let mut sources = transient.query.iter().flat_map(|query| &query.sources);
             if let Some(gone) = sources.find(|source| ledger.engine.source(&source.name).is_none()) {
-                transient.end(Err(Refusal::new(BAD_STATEMENT, format!("{} was dropped.", gone.name))));
+                transient.end(Err(ApiError::new(BAD_STATEMENT, format!("{} was dropped.", gone.name))));
             }
         }
     }

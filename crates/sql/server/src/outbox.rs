@@ -2,44 +2,44 @@
 
 use std::sync::Arc;
 
-use ottla_resource_limits::aside;
-use ottla_service::shares::Holder;
+use ottla_resource_limits::run_blocking;
+use ottla_service::shares::ClientKey;
 use ottla_sql_functions::{LARGE_ROW, row_bytes};
 use ottla_sql_language::LogicalSchema;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::answer::{Claim, Event};
+use crate::query_response::{RowReservation, Event};
 use crate::config::Config;
-use crate::refusal::Result;
+use crate::api_error::Result;
 
 /// The number of small events that are queued before backpressure applies.
-const WAITING: usize = 256;
+const MAX_QUEUED: usize = 256;
 /// The approximate byte limit, assuming that queued events are as large as the new one.
-const WAITING_BYTES: usize = 1 << 20;
+const MAX_QUEUED_BYTES: usize = 1 << 20;
 
 pub(crate) struct Outbox {
     pub(crate) events: mpsc::Sender<Event>,
     config: Arc<Config>,
-    client: Holder,
+    client: ClientKey,
     /// PRINT has none.
     schema: Option<Arc<LogicalSchema>>,
     /// Allows one large row in flight, so a slow reader blocks its query instead of failing it.
-    large_turn: Arc<Semaphore>,
+    large_row_permit: Arc<Semaphore>,
     runtime: Handle,
 }
 
 impl Outbox {
-    pub(crate) fn new(config: &Arc<Config>, client: Holder, schema: Option<Arc<LogicalSchema>>) -> (Outbox, mpsc::Receiver<Event>) {
-        let (events, receiver) = mpsc::channel(WAITING);
+    pub(crate) fn new(config: &Arc<Config>, client: ClientKey, schema: Option<Arc<LogicalSchema>>) -> (Outbox, mpsc::Receiver<Event>) {
+        let (events, receiver) = mpsc::channel(MAX_QUEUED);
         (
             Outbox {
                 events,
                 config: Arc::clone(config),
                 client,
                 schema,
-                large_turn: Arc::new(Semaphore::new(1)),
+                large_row_permit: Arc::new(Semaphore::new(1)),
                 runtime: Handle::current(),
             },
             receiver,
@@ -63,12 +63,12 @@ impl Outbox {
         if bytes > LARGE_ROW {
             let _charge = self.config.budgets.waiting_row(&self.client, bytes)?;
             let _turn = tokio::select! {
-                Ok(turn) = Arc::clone(&self.large_turn).acquire_owned() => turn,
+                Ok(turn) = Arc::clone(&self.large_row_permit).acquire_owned() => turn,
                 () = self.events.closed() => return Ok(()),
             };
-            event = Event::Large(Box::new(event), Claim { _charge, _turn });
+            event = Event::Large(Box::new(event), RowReservation { _charge, _turn });
         }
-        if let Some(place) = self.events.reserve_many(places_for(bytes)).await.ok().and_then(|mut places| places.next()) {
+        if let Some(place) = self.events.reserve_many(slots_for(bytes)).await.ok().and_then(|mut places| places.next()) {
             place.send(event);
         }
         Ok(())
@@ -77,15 +77,15 @@ impl Outbox {
     /// A blocking [`Outbox::send`]. The runtime moves its other tasks to another thread meanwhile.
     pub(crate) fn blocking_send(&self, event: Event) -> Result<()> {
         let bytes = self.bytes_of(&event);
-        let has_room = bytes <= LARGE_ROW && self.events.capacity() >= places_for(bytes);
+        let has_room = bytes <= LARGE_ROW && self.events.capacity() >= slots_for(bytes);
         match if has_room { self.events.try_send(event) } else { Err(TrySendError::Full(event)) } {
-            Err(TrySendError::Full(event)) => aside(|| self.runtime.block_on(self.send_sized(bytes, event))),
+            Err(TrySendError::Full(event)) => run_blocking(|| self.runtime.block_on(self.send_sized(bytes, event))),
             Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
         }
     }
 }
 
 /// Returns how many queue slots must be free to send an event of this size.
-fn places_for(bytes: usize) -> usize {
-    WAITING.saturating_sub(WAITING_BYTES / bytes.max(1)).max(1)
+fn slots_for(bytes: usize) -> usize {
+    MAX_QUEUED.saturating_sub(MAX_QUEUED_BYTES / bytes.max(1)).max(1)
 }

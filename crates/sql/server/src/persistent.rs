@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_resource_limits::{Jobs, SetAside, aside};
+use ottla_resource_limits::{Jobs, Quarantine, run_blocking};
 use ottla_sql::{Engine, PersistentQuery, ProcessingLog, Properties, Source};
 use ottla_sql_formats::SchemaRegistry;
 use ottla_streams::internal::{hosted, stall_of};
@@ -18,12 +18,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
-use crate::budgets::{Demand, Files};
+use crate::budgets::{FileDemand, FilePermits};
 use crate::config::Config;
 use crate::confinement::Confinement;
 use crate::kafka::Kafka;
-use crate::refusal::Refusal;
-use crate::retries::Retries;
+use crate::api_error::ApiError;
+use crate::retries::RestartPolicy;
 use crate::{first_offsets, leftovers};
 
 /// Without these, a new group waits three seconds for its tasks.
@@ -32,7 +32,7 @@ const GROUP_DEFAULTS: [(&str, &str); 2] =
 /// How long a stopping query may keep emitting the rows of its current record.
 const LAST_RECORD_WAIT: Duration = Duration::from_secs(10);
 
-pub(crate) struct Workshop {
+pub(crate) struct QueryEnv {
     pub(crate) config: Arc<Config>,
     pub(crate) kafka: Kafka,
     pub(crate) registry: Option<Arc<dyn SchemaRegistry>>,
@@ -46,7 +46,7 @@ pub(crate) struct Workshop {
     jobs: Jobs,
 }
 
-impl Workshop {
+impl QueryEnv {
     pub(crate) fn new(
         config: Arc<Config>,
         kafka: Kafka,
@@ -55,9 +55,9 @@ impl Workshop {
         log: ProcessingLog,
         address: Option<String>,
         command_topic: Option<Uuid>,
-    ) -> Workshop {
+    ) -> QueryEnv {
         let jobs = Jobs::new(config.streams.get("state.dir").map(|path| Path::new(path.trim())), format!("sql {}", kafka.cluster_id));
-        Workshop { config, kafka, registry, pool, log, address, command_topic, jobs }
+        QueryEnv { config, kafka, registry, pool, log, address, command_topic, jobs }
     }
 
     /// Counts a query's stateful tasks. Metadata errors are left for its start to report.
@@ -69,16 +69,16 @@ impl Workshop {
         stateful_parts * partitions
     }
 
-    pub(crate) async fn take_files(&self, files: &mut Files, query: &PersistentQuery) -> Result<(), Refusal> {
+    pub(crate) async fn take_files(&self, files: &mut FilePermits, query: &PersistentQuery) -> Result<(), ApiError> {
         let stateful_tasks = self.stateful_tasks(query.stateful_parts(), &query.sources).await;
         let threads: usize = self.config.streams.get("num.stream.threads").and_then(|count| count.trim().parse().ok()).unwrap_or(1);
         // Each thread has a consumer and a producer, and with state also a restore consumer.
         let clients = threads * if stateful_tasks > 0 { 3 } else { 2 };
-        self.config.budgets.take_files(files, &Demand { clients, brokers: self.kafka.brokers(), stateful_tasks })
+        self.config.budgets.take_files(files, &FileDemand { clients, brokers: self.kafka.brokers(), stateful_tasks })
     }
 
     /// Sets an application's thread pool, properties and starting offsets.
-    pub(crate) fn equip(
+    pub(crate) fn configure_app(
         &self,
         streams: Streams,
         properties: Properties,
@@ -97,11 +97,11 @@ impl Workshop {
         let streams = Streams::new(&query.application_id, |app| query.build(app, &self.log));
         // With stored end offsets, a partition that has none was added later.
         let has_ends = first_offsets::stored(query).is_some();
-        self.equip(streams, properties, &query.sources, |topic| has_ends || query.from_beginning(topic))
+        self.configure_app(streams, properties, &query.sources, |topic| has_ends || query.from_beginning(topic))
     }
 
     pub(crate) async fn remove_state(&self, application: &str) {
-        self.jobs.pardon(application);
+        self.jobs.clear_crashes(application);
         let streams = Streams::new(application, |_| {}).pool(&self.pool);
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || streams.clean_up()).await {
             warn!("Could not delete the state of {application}: {error}");
@@ -121,7 +121,7 @@ pub(crate) fn declared_topics(engine: &Engine) -> Arc<BTreeSet<String>> {
 }
 
 #[derive(Clone)]
-enum Wish {
+enum DesiredState {
     Run {
         query: Arc<PersistentQuery>,
         is_paused: bool,
@@ -133,7 +133,7 @@ enum Wish {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct Seen {
+pub(crate) struct QueryStatus {
     /// `None` before the start, and between a failure and the next attempt.
     pub(crate) streams: Option<Arc<RunningStreams>>,
     /// The last failures with their times, oldest first.
@@ -148,7 +148,7 @@ pub(crate) struct Seen {
     has_ended: bool,
 }
 
-impl Seen {
+impl QueryStatus {
     /// The query's state, by ksqlDB's name.
     pub(crate) fn state(&self) -> &'static str {
         let is_well = !self.has_failed || self.streams.as_ref().is_some_and(|streams| streams.state() == StreamsState::Running);
@@ -173,21 +173,21 @@ impl Seen {
 }
 
 struct Run {
-    wish: watch::Sender<Wish>,
-    seen: watch::Receiver<Seen>,
+    desired: watch::Sender<DesiredState>,
+    seen: watch::Receiver<QueryStatus>,
     resumes: u64,
 }
 
 pub(crate) struct Persistent {
-    pub(crate) workshop: Arc<Workshop>,
+    pub(crate) query_env: Arc<QueryEnv>,
     runs: Mutex<BTreeMap<String, Run>>,
     /// Dropping it ends all queries at once.
     tasks: Mutex<JoinSet<()>>,
 }
 
 impl Persistent {
-    pub(crate) fn new(workshop: Workshop) -> Persistent {
-        Persistent { workshop: Arc::new(workshop), runs: Mutex::default(), tasks: Mutex::default() }
+    pub(crate) fn new(query_env: QueryEnv) -> Persistent {
+        Persistent { query_env: Arc::new(query_env), runs: Mutex::default(), tasks: Mutex::default() }
     }
 
     /// Runs the `wanted` queries (query, is paused, resume count) and terminates all others.
@@ -196,34 +196,34 @@ impl Persistent {
         while tasks.try_join_next().is_some() {}
         runs.retain(|_, run| !run.seen.borrow().has_ended);
         let ids: BTreeSet<_> = wanted.iter().map(|(query, ..)| &query.id).collect_set();
-        runs.iter().filter(|(id, _)| !ids.contains(id)).for_each(|(_, run)| _ = run.wish.send_replace(Wish::Retire(Arc::clone(declared))));
+        runs.iter().filter(|(id, _)| !ids.contains(id)).for_each(|(_, run)| _ = run.desired.send_replace(DesiredState::Retire(Arc::clone(declared))));
         for (query, is_paused, resumes) in &wanted {
-            let wish = Wish::Run { query: Arc::clone(query), is_paused: *is_paused };
+            let desired = DesiredState::Run { query: Arc::clone(query), is_paused: *is_paused };
             let Some(run) = runs.get_mut(&query.id) else {
-                let ((wish, wishes), (seeing, seen)) = (watch::channel(wish), watch::channel(Seen::default()));
-                tasks.spawn(supervise(Arc::clone(&self.workshop), query.application_id.clone(), wishes, seeing));
-                runs.insert(query.id.clone(), Run { wish, seen, resumes: *resumes });
+                let ((desired, desired_rx), (seeing, seen)) = (watch::channel(desired), watch::channel(QueryStatus::default()));
+                tasks.spawn(supervise(Arc::clone(&self.query_env), query.application_id.clone(), desired_rx, seeing));
+                runs.insert(query.id.clone(), Run { desired, seen, resumes: *resumes });
                 continue;
             };
             let is_resumed = std::mem::replace(&mut run.resumes, *resumes) != *resumes;
             if is_resumed {
-                self.workshop.jobs.pardon(&query.application_id);
+                self.query_env.jobs.clear_crashes(&query.application_id);
             }
             if is_resumed
-                || !matches!(&*run.wish.borrow(), Wish::Run { query: known, is_paused: was } if Arc::ptr_eq(known, query) && was == is_paused)
+                || !matches!(&*run.desired.borrow(), DesiredState::Run { query: known, is_paused: was } if Arc::ptr_eq(known, query) && was == is_paused)
             {
-                run.wish.send_replace(wish);
+                run.desired.send_replace(desired);
             }
         }
     }
 
     /// Finishes the clean-up after a query that was terminated before this server started.
     pub(crate) fn remove_later(&self, application: String, declared: Arc<BTreeSet<String>>) {
-        let workshop = Arc::clone(&self.workshop);
-        self.tasks.lock().spawn(async move { workshop.remove(&application, &declared).await });
+        let query_env = Arc::clone(&self.query_env);
+        self.tasks.lock().spawn(async move { query_env.remove(&application, &declared).await });
     }
 
-    pub(crate) fn seen(&self, id: &str) -> Seen {
+    pub(crate) fn seen(&self, id: &str) -> QueryStatus {
         self.runs.lock().get(id).map(|run| run.seen.borrow().clone()).unwrap_or_default()
     }
 
@@ -234,17 +234,17 @@ impl Persistent {
         seen.streams.clone().filter(|_| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query)))
     }
 
-    async fn await_seen(&self, id: &str, test: impl FnMut(&Seen) -> bool) -> Option<Seen> {
+    async fn await_status(&self, id: &str, test: impl FnMut(&QueryStatus) -> bool) -> Option<QueryStatus> {
         let mut seen = self.runs.lock().get(id)?.seen.clone();
         seen.wait_for(test).await.ok().map(|seen| seen.clone())
     }
 
     /// Waits for the query to start, so that a startup error reaches the client.
     pub(crate) async fn await_start(&self, query: &Arc<PersistentQuery>, within: Duration) -> Result<(), StreamsError> {
-        let is_tried = |seen: &Seen| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query));
+        let is_tried = |seen: &QueryStatus| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query));
         let started = async {
-            match self.await_seen(&query.id, is_tried).await {
-                Some(Seen { streams: Some(streams), .. }) => streams.running().await,
+            match self.await_status(&query.id, is_tried).await {
+                Some(QueryStatus { streams: Some(streams), .. }) => streams.running().await,
                 seen => seen.and_then(|mut seen| seen.errors.pop_back()).map_or(Ok(()), |(_, error)| Err(error)),
             }
         };
@@ -252,12 +252,12 @@ impl Persistent {
     }
 
     pub(crate) async fn await_pause(&self, id: &str, is_paused: bool) {
-        self.await_seen(id, |seen| seen.is_paused == is_paused).await;
+        self.await_status(id, |seen| seen.is_paused == is_paused).await;
     }
 
     /// Waits until the query writes no more on this server.
     pub(crate) async fn await_end(&self, id: &str) {
-        self.await_seen(id, |seen| seen.has_ended).await;
+        self.await_status(id, |seen| seen.has_ended).await;
     }
 
     /// Waits for the cleanup of terminated queries. No other query may be running.
@@ -268,7 +268,7 @@ impl Persistent {
 
     /// Lets all queries commit and leave their groups.
     pub(crate) async fn stop(&self) {
-        let ids: Vec<_> = self.runs.lock().iter().map(|(id, run)| (id.clone(), run.wish.send_replace(Wish::Stop)).0).collect();
+        let ids: Vec<_> = self.runs.lock().iter().map(|(id, run)| (id.clone(), run.desired.send_replace(DesiredState::Stop)).0).collect();
         for id in ids {
             self.await_end(&id).await;
         }
@@ -281,32 +281,32 @@ impl Persistent {
     }
 }
 
-async fn supervise(workshop: Arc<Workshop>, application: String, mut wishes: watch::Receiver<Wish>, seen: watch::Sender<Seen>) {
-    let mut files = Files::default();
-    let config = &workshop.config;
+async fn supervise(query_env: Arc<QueryEnv>, application: String, mut desired_rx: watch::Receiver<DesiredState>, seen: watch::Sender<QueryStatus>) {
+    let mut files = FilePermits::default();
+    let config = &query_env.config;
     let (pauses, mut failures) = (Backoff::new(config.first_retry, config.longest_retry), 0);
-    let mut retries = Retries::default();
+    let mut retries = RestartPolicy::default();
     loop {
-        let wish = wishes.borrow_and_update().clone();
-        let Wish::Run { query, is_paused } = wish else {
+        let desired = desired_rx.borrow_and_update().clone();
+        let DesiredState::Run { query, is_paused } = desired else {
             seen.send_modify(|seen| seen.has_ended = true);
-            if let Wish::Retire(declared) = wish {
-                workshop.remove(&application, &declared).await;
+            if let DesiredState::Retire(declared) = desired {
+                query_env.remove(&application, &declared).await;
             }
             return;
         };
         seen.send_modify(|seen| seen.is_paused = is_paused);
-        let job = workshop.jobs.job(&application, &query.statement);
-        if let Some(reason) = job.set_aside() {
-            set_aside(&workshop, &query, &reason, &seen);
-            if wishes.changed().await.is_err() {
+        let job = query_env.jobs.job(&application, &query.statement);
+        if let Some(reason) = job.quarantine() {
+            quarantine(&query_env, &query, &reason, &seen);
+            if desired_rx.changed().await.is_err() {
                 return;
             }
             continue;
         }
         let began = Instant::now();
         let confinement = Confinement::new(config, &query.statement, Some(job.clone()));
-        let outcome = attempt(&workshop, &query, (&confinement, &mut files), &mut wishes, &seen).await;
+        let outcome = attempt(&query_env, &query, (&confinement, &mut files), &mut desired_rx, &seen).await;
         job.stopped();
         seen.send_modify(|seen| (seen.earlier, seen.streams, seen.has_failed) = (seen.counters(), None, outcome.is_err()));
         let Err(failure) = outcome else { continue };
@@ -321,57 +321,57 @@ async fn supervise(workshop: Arc<Workshop>, application: String, mut wishes: wat
             }
             None => {
                 let why = "It does not start again by itself, because each try would write the same rows again";
-                let how = if workshop.address.is_some() { format!("RESUME {}; or a restart", query.id) } else { "A restart".to_owned() };
+                let how = if query_env.address.is_some() { format!("RESUME {}; or a restart", query.id) } else { "A restart".to_owned() };
                 let message = format!("{}. {why}. {how} of the server starts it.", failure.to_string().trim_end_matches('.'));
                 error!("The query {} has failed: {message}", query.id);
                 StreamsError::State(message)
             }
         };
         seen.send_modify(|seen| {
-            seen.errors.push_back((workshop.kafka.clock.now_ms(), failure));
+            seen.errors.push_back((query_env.kafka.clock.now_ms(), failure));
             seen.errors.drain(..seen.errors.len().saturating_sub(config.kept_errors));
             (seen.failures, seen.started) = (seen.failures + 1, Some(Arc::clone(&query)));
         });
         tokio::select! {
             () = sleep(pause.unwrap_or_default()), if pause.is_some() => failures += 1,
-            changed = wishes.changed() => if changed.is_err() {
+            changed = desired_rx.changed() => if changed.is_err() {
                 return;
             },
         }
     }
 }
 
-fn set_aside(workshop: &Workshop, query: &Arc<PersistentQuery>, reason: &SetAside, seen: &watch::Sender<Seen>) {
+fn quarantine(query_env: &QueryEnv, query: &Arc<PersistentQuery>, reason: &Quarantine, seen: &watch::Sender<QueryStatus>) {
     let (id, folder) = (&query.id, reason.folder.display());
-    let advice = match workshop.address {
+    let advice = match query_env.address {
         Some(_) => format!("send RESUME {id};"),
         None => format!("delete {folder} and start the server again"),
     };
     let message = format!("The query {id} does not run: {reason}. Remove the cause, and {advice}");
     error!("{message}");
     seen.send_modify(|seen| {
-        seen.errors = [(workshop.kafka.clock.now_ms(), StreamsError::State(message))].into();
+        seen.errors = [(query_env.kafka.clock.now_ms(), StreamsError::State(message))].into();
         (seen.has_failed, seen.started) = (true, Some(Arc::clone(query)));
     });
 }
 
 /// Runs one version of a query until it fails or its desired state changes.
 async fn attempt(
-    workshop: &Workshop,
+    query_env: &QueryEnv,
     query: &Arc<PersistentQuery>,
-    (confinement, files): (&Arc<Confinement>, &mut Files),
-    wishes: &mut watch::Receiver<Wish>,
-    seen: &watch::Sender<Seen>,
+    (confinement, files): (&Arc<Confinement>, &mut FilePermits),
+    desired_rx: &mut watch::Receiver<DesiredState>,
+    seen: &watch::Sender<QueryStatus>,
 ) -> Result<(), StreamsError> {
-    workshop.take_files(files, query).await.map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
+    query_env.take_files(files, query).await.map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
     confinement.begin_at(first_offsets::stored(query).cloned().unwrap_or_default());
-    confinement.belong_to(workshop.command_topic);
+    confinement.belong_to(query_env.command_topic);
     confinement.guard_sink(query.sink.as_deref());
-    let streams = Arc::new(hosted(aside(|| workshop.application(query)), confinement.clone()).start().await?);
+    let streams = Arc::new(hosted(run_blocking(|| query_env.application(query)), confinement.clone()).start().await?);
     info!("Started the query {}", query.id);
     loop {
-        let is_paused = match &*wishes.borrow_and_update() {
-            Wish::Run { query: wanted, is_paused } if Arc::ptr_eq(wanted, query) => *is_paused,
+        let is_paused = match &*desired_rx.borrow_and_update() {
+            DesiredState::Run { query: wanted, is_paused } if Arc::ptr_eq(wanted, query) => *is_paused,
             _ => break,
         };
         if is_paused {
@@ -391,7 +391,7 @@ async fn attempt(
         tokio::select! {
             ended = streams.ended() => return ended.and(Err(StreamsError::State("the application has stopped".to_owned()))),
             () = recovers => {}
-            changed = wishes.changed() => if changed.is_err() {
+            changed = desired_rx.changed() => if changed.is_err() {
                 return Err(StreamsError::State("the server has gone".to_owned()));
             },
         }

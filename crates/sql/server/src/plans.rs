@@ -10,8 +10,8 @@ use ottla_sql_language::Value;
 use ottla_sql_language::ast::{ExprKind, Query};
 use ottla_wire::internal::sync::Mutex;
 
-const KEPT_PLANS: usize = 4_096;
-const LONGEST_KEPT_TEXT: usize = 1_024;
+const MAX_PLANS: usize = 4_096;
+const MAX_TEXT_BYTES: usize = 1_024;
 
 pub(crate) struct Pull {
     pub(crate) query: PullQuery,
@@ -21,17 +21,17 @@ pub(crate) struct Pull {
 }
 
 #[derive(Default)]
-struct Shelf(Mutex<HashMap<Box<[u8]>, Arc<Pull>>>);
+struct PlanCache(Mutex<HashMap<Box<[u8]>, Arc<Pull>>>);
 
-impl Shelf {
+impl PlanCache {
     fn get(&self, label: &[u8]) -> Option<Arc<Pull>> {
         self.0.lock().get(label).cloned()
     }
 
     fn put(&self, label: &[u8], pull: &Arc<Pull>) {
-        if label.len().max(pull.text.len()) <= LONGEST_KEPT_TEXT {
+        if label.len().max(pull.text.len()) <= MAX_TEXT_BYTES {
             let mut plans = self.0.lock();
-            if plans.len() == KEPT_PLANS {
+            if plans.len() == MAX_PLANS {
                 plans.clear();
             }
             plans.insert(label.into(), Arc::clone(pull));
@@ -41,9 +41,9 @@ impl Shelf {
 
 #[derive(Default)]
 pub(crate) struct Plans {
-    by_request: Shelf,
+    by_request: PlanCache,
     /// By the text before the key, for statements that end with `WHERE key = literal;`.
-    by_beginning: Shelf,
+    by_prefix: PlanCache,
 }
 
 impl Plans {
@@ -54,7 +54,7 @@ impl Plans {
     /// A plan for a statement that differs from an earlier one only in its key.
     pub(crate) fn of_statement(&self, text: &str, properties: &Properties) -> Option<Arc<Pull>> {
         let (beginning, literal) = split_literal(text)?;
-        let like = self.by_beginning.get(beginning.as_bytes()).filter(|like| like.properties == *properties)?;
+        let like = self.by_prefix.get(beginning.as_bytes()).filter(|like| like.properties == *properties)?;
         let query = like.query.with_key(read_key(literal, like.query.only_key.as_ref()?)?).ok()?;
         Some(Arc::new(Pull { query, text: text.to_owned(), properties: properties.clone() }))
     }
@@ -66,7 +66,7 @@ impl Plans {
             && filter.is_some_and(|filter| filter.walk().any(|part| part.place.start as usize == beginning.len()))
             && read_key(literal, key).as_ref() == Some(key)
         {
-            self.by_beginning.put(beginning.as_bytes(), pull);
+            self.by_prefix.put(beginning.as_bytes(), pull);
         }
         // Plans hold evaluated keys and bounds, which go stale with calls like UNIX_TIMESTAMP.
         let calls = filter.is_some_and(|filter| filter.walk().any(|part| matches!(part.kind, ExprKind::Call { .. })));
@@ -76,7 +76,7 @@ impl Plans {
 
 /// Splits a statement before the plain string or the digits with which it ends.
 fn split_literal(text: &str) -> Option<(&str, &str)> {
-    let text = text.strip_suffix(';').filter(|text| text.len() < LONGEST_KEPT_TEXT && !text.contains("${"))?.trim_ascii_end();
+    let text = text.strip_suffix(';').filter(|text| text.len() < MAX_TEXT_BYTES && !text.contains("${"))?.trim_ascii_end();
     let start = match text.strip_suffix('\'') {
         Some(open) => open.rfind('\'')?,
         None => text.trim_end_matches(|last: char| last.is_ascii_digit()).len(),

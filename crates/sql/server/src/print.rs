@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::{Consumer, ConsumerRecord};
-use ottla_resource_limits::polled_aside;
+use ottla_resource_limits::poll_blocking;
 use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Decoded, Decoder, Part, unknown_fields_notice};
 use ottla_service::caller::AclOperation;
@@ -13,27 +13,27 @@ use ottla_sql::WindowInfo;
 use ottla_sql_formats::{SchemaRegistry, SchemaType};
 use ottla_sql_functions::{clock_text, date_text};
 use ottla_sql_language::ast::Print;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::internal::java::number;
 use tokio::time::sleep;
 
-use crate::answer::{Answer, Event};
-use crate::budgets::Demand;
+use crate::query_response::{QueryResponse, Event};
+use crate::budgets::FileDemand;
 use crate::kafka::{Kafka, partitions_of};
 use crate::node::Node;
 use crate::outbox::Outbox;
-use crate::refusal::{BAD_STATEMENT, Refusal, Result, SERVER_ERROR, blocking};
-use crate::rights::sees_topic;
+use crate::api_error::{BAD_STATEMENT, ApiError, Result, SERVER_ERROR, blocking};
+use crate::permissions::sees_topic;
 use crate::session::Session;
 
 const NO_DATA: &str = "¯\\_(ツ)_/¯ - no data processed";
 const PARTITIONS_CHECK: Duration = Duration::from_secs(2);
 
-fn failed(error: impl std::fmt::Display) -> Refusal {
-    Refusal::new(SERVER_ERROR, format!("Cannot read the topic: {error}"))
+fn failed(error: impl std::fmt::Display) -> ApiError {
+    ApiError::new(SERVER_ERROR, format!("Cannot read the topic: {error}"))
 }
 
-pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, text: &str) -> Result<Answer> {
+pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, text: &str) -> Result<QueryResponse> {
     let caller = &session.caller;
     let from_beginning = print.from_beginning || node.view().engine.starts_at_beginning(&session.properties)?;
     let Some(topic) = node.kafka.describe(&print.topic).await.map_err(failed)? else {
@@ -43,14 +43,14 @@ pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, tex
             .map(|it| format!("\nDid you mean: print '{}';", it.name))
             .collect();
         let rule = "or the KSQL user does not have permissions to list the topic. Topic names are case-sensitive.";
-        return Err(Refusal::new(BAD_STATEMENT, format!("Could not find topic '{}', {rule}{alike}", print.topic)));
+        return Err(ApiError::new(BAD_STATEMENT, format!("Could not find topic '{}', {rule}{alike}", print.topic)));
     };
     if topic.is_internal || print.topic == node.commands.name() {
-        return Err(Refusal::new(BAD_STATEMENT, format!("The topic {} is internal; read it with kafka-console-consumer.", print.topic)));
+        return Err(ApiError::new(BAD_STATEMENT, format!("The topic {} is internal; read it with kafka-console-consumer.", print.topic)));
     }
-    let seat = node.transients.admit(caller.holder(), "print", text, None, node.config.push_limit)?;
+    let slot = node.transients.admit(caller.holder(), "print", text, None, node.config.push_limit)?;
     let files =
-        node.config.budgets.files_of_client(&caller.holder(), &Demand { clients: 1, brokers: node.kafka.brokers(), stateful_tasks: 0 })?;
+        node.config.budgets.files_of_client(&caller.holder(), &FileDemand { clients: 1, brokers: node.kafka.brokers(), stateful_tasks: 0 })?;
     let (consumer, partitions) =
         (Consumer::new(&node.kafka.consumer_config().map_err(failed)?).await.map_err(failed)?, partitions_of(&topic));
     consumer.assign(partitions.clone());
@@ -61,7 +61,7 @@ pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, tex
     let window = node.view().engine.sources().find(|source| source.topic == print.topic).and_then(|source| source.window);
     let options = CodecOptions { plain_json: true, bare_values: true, ..Default::default() };
     let (registry, caller, kafka) = (node.registries.of(caller)?, caller.clone(), node.kafka.clone());
-    let mut sides = [(Part::Key, window), (Part::Value, None)].map(|(part, window)| Side {
+    let mut sides = [(Part::Key, window), (Part::Value, None)].map(|(part, window)| PartFormatter {
         window,
         registry: registry.clone().map(|it| (Decoder::new(it.client().clone(), part, options.clone()), it as Arc<dyn SchemaRegistry>)),
         part,
@@ -72,17 +72,17 @@ pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, tex
     tokio::spawn(async move {
         let ended = tokio::select! {
             () = outbox.events.closed() => Ok(()),
-            ended = seat.transient.must_end() => ended,
-            denied = caller.loses(AclOperation::Read, std::slice::from_ref(&print.topic)) => Err(denied.into()),
+            ended = slot.transient.must_end() => ended,
+            denied = caller.until_revoked(AclOperation::Read, std::slice::from_ref(&print.topic)) => Err(denied.into()),
             ended = follow_partitions(&kafka, &consumer, &print.topic) => ended,
-            ended = polled_aside(run(&consumer, &print, &mut sides, &outbox)) => ended,
+            ended = poll_blocking(run(&consumer, &print, &mut sides, &outbox)) => ended,
         };
         drop((consumer, files));
         let Ok(room) = outbox.events.reserve().await else { return };
-        drop(seat);
+        drop(slot);
         room.send(ended.map_or_else(Event::Failed, |()| Event::End(None)));
     });
-    Ok(Answer { head: None, ready: Vec::new(), more: Some(more) })
+    Ok(QueryResponse { head: None, ready: Vec::new(), more: Some(more) })
 }
 
 /// Assigns newly added partitions, which are read from the earliest offset.
@@ -97,7 +97,7 @@ async fn follow_partitions(kafka: &Kafka, consumer: &Consumer, topic: &str) -> R
     }
 }
 
-async fn run(consumer: &Consumer, print: &Print, [key, value]: &mut [Side; 2], outbox: &Outbox) -> Result<()> {
+async fn run(consumer: &Consumer, print: &Print, [key, value]: &mut [PartFormatter; 2], outbox: &Outbox) -> Result<()> {
     let (mut left, mut seen, mut announced) = (print.limit.map_or(u64::MAX, u64::from), 0_u64, [String::new(), String::new()]);
     while left > 0 {
         for record in consumer.poll(Duration::from_secs(60)).await.map_err(failed)? {
@@ -131,7 +131,7 @@ async fn run(consumer: &Consumer, print: &Print, [key, value]: &mut [Side; 2], o
                 record.partition
             ));
             for line in lines {
-                outbox.send(Event::Line(inert::line(&line).into_owned())).await?;
+                outbox.send(Event::Line(escape::line(&line).into_owned())).await?;
             }
         }
     }
@@ -143,7 +143,7 @@ fn time(ms: i64) -> String {
 }
 
 /// Formats either the keys or the values.
-struct Side {
+struct PartFormatter {
     part: Part,
     /// The window of the stream or table on this topic.
     window: Option<WindowInfo>,
@@ -153,7 +153,7 @@ struct Side {
     format: Option<String>,
 }
 
-impl Side {
+impl PartFormatter {
     async fn text(&mut self, record: &ConsumerRecord, bytes: Option<&[u8]>) -> String {
         let Some(bytes) = bytes else { return "<null>".to_owned() };
         let windowed = self.window.and_then(|window| Some((window, split_window(bytes, window)?)));

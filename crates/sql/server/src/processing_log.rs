@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_client::admin::NewTopic;
 use ottla_client::{ErrorCode, Producer, ProducerRecord};
 use ottla_sql::{Incident, IncidentKind, ProcessingLog};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tracing::warn;
@@ -16,7 +16,7 @@ use crate::config::ProcessingLogConfig;
 use crate::kafka::Kafka;
 
 /// The queue capacity. A query never blocks on its log.
-const WAITING: usize = 4_096;
+const QUEUE_SIZE: usize = 4_096;
 const LINES_A_SECOND: u32 = 10;
 const MAX_RECORD_BYTES: usize = 16 << 10;
 
@@ -53,7 +53,7 @@ pub(crate) async fn start(kafka: &Kafka, config: &ProcessingLogConfig, counts: &
         }
     }
     let topic = config.topic.clone().map(|topic| kafka.producer(Duration::from_secs(10)).map(|producer| (topic, producer))).transpose()?;
-    let (sender, incidents) = mpsc::channel(WAITING);
+    let (sender, incidents) = mpsc::channel(QUEUE_SIZE);
     tokio::spawn(write(incidents, topic, Arc::clone(counts)));
     let (counts, clock, includes_rows) = (Arc::clone(counts), Arc::clone(&kafka.clock), config.includes_rows);
     Ok(Arc::new(move |mut incident: Incident| {
@@ -74,7 +74,7 @@ async fn write(mut incidents: mpsc::Receiver<(i64, Incident)>, topic: Option<(St
         (second, lines) = (time / 1000, if time / 1000 == second { lines + 1 } else { 1 });
         if lines <= LINES_A_SECOND {
             let record = incident.record.as_ref().map(|record| format!("; the record: {record}")).unwrap_or_default();
-            warn!("{}", inert::line(&format!("{}: {}{record}", incident.logger, incident.message)));
+            warn!("{}", escape::line(&format!("{}: {}{record}", incident.logger, incident.message)));
         }
         let Some((topic, producer)) = &topic else { continue };
         let (value, of_delivery) = (entry(time, incident).to_string(), Arc::clone(&counts));

@@ -17,15 +17,15 @@ use ottla_wire::internal::Collect;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::answer::{Answer, DELIMITED, Event};
+use crate::query_response::{QueryResponse, DELIMITED, Event};
 use crate::config::PULL_LIMIT;
-use crate::forwarded::{Forwarded, Peer};
+use crate::forwarded::{Forwarded, PeerResponse};
 use crate::look_up::{FIRST_ROWS, LookUp, refusal};
 use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::plans::Pull;
-use crate::refusal::{BAD_REQUEST, Refusal, Result, SERVER_ERROR, TOO_MANY_REQUESTS, blocking, unavailable};
-use crate::rights;
+use crate::api_error::{BAD_REQUEST, ApiError, Result, SERVER_ERROR, TOO_MANY_REQUESTS, blocking, unavailable};
+use crate::permissions;
 use crate::session::Arguments;
 
 /// The request property with the partitions of a forwarded query, which is not forwarded again.
@@ -33,18 +33,18 @@ const PARTITIONS: &str = "request.ksql.query.pull.partitions";
 /// The request property with the application id, in case another service has reused the address.
 const APPLICATION: &str = "request.ksql.query.pull.application";
 
-pub(crate) struct Share {
+pub(crate) struct ForwardedPart {
     partitions: Vec<i32>,
     application: Option<String>,
 }
 
-impl Share {
-    pub(crate) fn of(arguments: &Arguments) -> Result<Option<Share>> {
+impl ForwardedPart {
+    pub(crate) fn of(arguments: &Arguments) -> Result<Option<ForwardedPart>> {
         let property = |name| arguments.request_properties.as_ref()?.get(name);
         let Some(list) = property(PARTITIONS) else { return Ok(None) };
         let numbers = list.as_str().and_then(|list| list.split(',').map(|number| number.parse().ok()).collect());
-        let partitions = numbers.ok_or_else(|| Refusal::new(BAD_REQUEST, format!("{PARTITIONS} must be numbers between commas.")))?;
-        Ok(Some(Share { partitions, application: property(APPLICATION).and_then(|it| it.as_str()).map(str::to_owned) }))
+        let partitions = numbers.ok_or_else(|| ApiError::new(BAD_REQUEST, format!("{PARTITIONS} must be numbers between commas.")))?;
+        Ok(Some(ForwardedPart { partitions, application: property(APPLICATION).and_then(|it| it.as_str()).map(str::to_owned) }))
     }
 }
 
@@ -55,15 +55,15 @@ fn application(node: &Node, pull: &Pull) -> String {
 
 fn permit(node: &Node, caller: &Caller) -> Result<shares::Share> {
     let busy =
-        || Refusal::new(TOO_MANY_REQUESTS, format!("Host is at concurrency limit for pull queries. Try again, or raise {PULL_LIMIT}."));
+        || ApiError::new(TOO_MANY_REQUESTS, format!("Host is at concurrency limit for pull queries. Try again, or raise {PULL_LIMIT}."));
     node.slow_pulls.take(&caller.holder(), 1).ok_or_else(busy)
 }
 
 /// Runs a pull query. Forwarded requests carry the caller's credentials.
-pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<Share>, caller: &Caller) -> Result<Answer> {
+pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<ForwardedPart>, caller: &Caller) -> Result<QueryResponse> {
     let number = node.counts.pull_queries.fetch_add(1, Ordering::Relaxed);
     let query = &pull.query;
-    rights::on_topic(caller, AclOperation::Read, query.topic())?;
+    permissions::on_topic(caller, AclOperation::Read, query.topic())?;
     let streams = node.persistent.streams(&query.query).ok_or_else(|| {
         let error = node.persistent.seen(&query.query.id).errors.pop_back().map(|(_, error)| format!(": {error}"));
         unavailable(format_args!("the query {} does not run{}", query.query.id, error.unwrap_or_default()))
@@ -89,39 +89,39 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<Share>, cal
             owners.iter().filter(|owner| owner.is_local).map(|owner| owner.partition).collect()
         }
     };
-    let own = query.rows(streams.store_in(query.typed_store(), &local).map_err(refusal)?, &node.persistent.workshop.log);
-    let theirs = if remote.is_empty() { Forwarded::default() } else { ask_all(node, pull, remote, caller).await? };
-    let is_short = theirs.is_complete() && query.key_count().is_some_and(|keys| keys <= FIRST_ROWS);
+    let own = query.rows(streams.store_in(query.typed_store(), &local).map_err(refusal)?, &node.persistent.query_env.log);
+    let remote_rows = if remote.is_empty() { Forwarded::default() } else { ask_all(node, pull, remote, caller).await? };
+    let is_short = remote_rows.is_complete() && query.key_count().is_some_and(|keys| keys <= FIRST_ROWS);
     let mut look_up = LookUp {
         config: Arc::clone(&node.config),
         schema: Arc::clone(&query.schema),
-        theirs,
+        remote_rows,
         own,
         left: query.limit.map_or(usize::MAX, |limit| limit as usize),
         is_plain: query.is_plain,
         is_for_server,
         deadline: Instant::now() + node.config.budgets.pull_timeout,
-        put_off: None,
+        deferred_row: None,
     };
     let head = Some((format!("query_{number}"), Arc::clone(&query.schema)));
     let is_complete = |ready: &[Event]| matches!(ready.last(), Some(Event::End(_)));
     let mut ready = if is_short && query.is_plain { look_up.first_rows(|| true)? } else { Vec::new() };
     if is_complete(&ready) {
-        return Ok(Answer { head, ready, more: None });
+        return Ok(QueryResponse { head, ready, more: None });
     }
     let (mut permit, (outbox, more)) = (permit(node, caller)?, Outbox::new(&node.config, caller.holder(), Some(Arc::clone(&query.schema))));
     if is_short && !query.is_plain {
         let events = outbox.events.clone();
         (ready, look_up, permit) = blocking(move || Ok((look_up.first_rows(|| !events.is_closed())?, look_up, permit))).await?;
         if is_complete(&ready) {
-            return Ok(Answer { head, ready, more: None });
+            return Ok(QueryResponse { head, ready, more: None });
         }
     }
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
         look_up.send_rest(&outbox);
     });
-    Ok(Answer { head, ready, more: Some(more) })
+    Ok(QueryResponse { head, ready, more: Some(more) })
 }
 
 async fn ask_all(node: &Node, pull: &Arc<Pull>, remote: BTreeMap<String, Vec<i32>>, caller: &Caller) -> Result<Forwarded> {
@@ -137,18 +137,18 @@ async fn ask_all(node: &Node, pull: &Arc<Pull>, remote: BTreeMap<String, Vec<i32
             .header(CONTENT_TYPE, "application/json");
         let mut request = request.body(Bytes::from(body.to_string())).map_err(unavailable)?;
         request.headers_mut().extend(caller.login().map(|login| (AUTHORIZATION, login.clone())));
-        let (opening, pull, patience) = (node.peers.open(request), Arc::clone(pull), node.config.forward_timeout);
+        let (opening, pull, max_wait) = (node.peers.open(request), Arc::clone(pull), node.config.forward_timeout);
         let name = format!("the server {server}, which has the partitions {partitions}");
         asking.spawn(async move {
             let response = opening.await.map_err(|error| unavailable(format_args!("{name}: {}", error.message)))?;
-            let mut peer = Peer::new(name, pull, response.into_body(), patience);
+            let mut peer = PeerResponse::new(name, pull, response.into_body(), max_wait);
             let rows = peer.first_rows().await?;
-            Ok::<_, Refusal>((rows, peer))
+            Ok::<_, ApiError>((rows, peer))
         });
     }
     let mut forwarded = Forwarded::default();
     while let Some(answer) = asking.join_next().await {
-        let (rows, peer) = answer.map_err(|error| Refusal::new(SERVER_ERROR, error))??;
+        let (rows, peer) = answer.map_err(|error| ApiError::new(SERVER_ERROR, error))??;
         forwarded.add(rows, peer);
     }
     Ok(forwarded)

@@ -12,7 +12,7 @@ use ottla_sql_formats::HttpRegistry;
 use ottla_wire::internal::sync::Mutex;
 
 use crate::config::{REGISTRY, REGISTRY_USER};
-use crate::refusal::{Refusal, Result, SERVER_ERROR};
+use crate::api_error::{ApiError, Result, SERVER_ERROR};
 
 /// The limit on per-caller clients, each of which has a thread and a schema cache.
 const MAX_CALLERS: usize = 32;
@@ -45,7 +45,7 @@ impl Registries {
         }
         let mut properties = properties.clone();
         properties.insert(REGISTRY_USER.to_owned(), login.clone());
-        let registry = HttpRegistry::from_server_properties(&properties).map_err(|error| Refusal::new(SERVER_ERROR, error))?.map(Arc::new);
+        let registry = HttpRegistry::from_server_properties(&properties).map_err(|error| ApiError::new(SERVER_ERROR, error))?.map(Arc::new);
         if known.len() >= MAX_CALLERS {
             known.clear();
         }

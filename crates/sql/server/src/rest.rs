@@ -7,18 +7,18 @@ use bytes::Bytes;
 use hyper::header::{ALLOW, HeaderValue, LOCATION};
 use hyper::{Method, Request, Response, StatusCode};
 use ottla_service::caller::{AclOperation, Caller};
-use ottla_service::endpoint::{Failure, Observed, Pending};
+use ottla_service::endpoint::{Failure, Monitored, Pending};
 use ottla_service::exposition::Format;
 use ottla_service::http_server::Api;
-use ottla_service::routes::{self, CHANGES, MAY_CHANGE, Miss, READS, Route, Rules, route};
+use ottla_service::routes::{self, CHANGES, MAY_CHANGE, NoRoute, READS, Route, Rules, route};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use tracing::{debug, warn};
 
 use crate::node::Node;
-use crate::refusal::{BAD_REQUEST, NOT_FOUND, Refusal, Result, SHUTTING_DOWN, json_response};
+use crate::api_error::{BAD_REQUEST, NOT_FOUND, ApiError, Result, SHUTTING_DOWN, json_response};
 use crate::session::{check_name, read_body};
-use crate::{health, inserts, rights, select, statements, termination};
+use crate::{health, inserts, permissions, select, statements, termination};
 
 #[derive(Clone, Copy)]
 enum Handler {
@@ -78,17 +78,17 @@ impl Rest {
     async fn respond(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
         let (node, uri, caller) = (&self.node, request.uri().clone(), Caller::of(&request));
         if *node.stopping.borrow() {
-            return Err(Refusal::new(SHUTTING_DOWN, "The server is shutting down."));
+            return Err(ApiError::new(SHUTTING_DOWN, "The server is shutting down."));
         }
         let path = segments(uri.path());
         let handler = match routes::find(ROUTES, request.method(), &path) {
             Ok(route) => route.handler,
-            Err(Miss::Method(methods)) if methods == ["POST"] => {
+            Err(NoRoute::Method(methods)) if methods == ["POST"] => {
                 let mut response = self.refusal(StatusCode::METHOD_NOT_ALLOWED, "This route takes POST");
                 response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
                 return Ok(response);
             }
-            Err(_) => return Err(Refusal::new(NOT_FOUND, "Not Found")),
+            Err(_) => return Err(ApiError::new(NOT_FOUND, "Not Found")),
         };
         let operand = || percent_decode_str(&path[1..].join("/")).decode_utf8_lossy().into_owned();
         // The futures of the other routes are boxed, so that a look-up does not pay for their size.
@@ -99,8 +99,8 @@ impl Rest {
             Handler::CloseQuery => {
                 let CloseQuery { query_id } = read_body(request.body())?;
                 let query =
-                    node.transients.find(&query_id).ok_or_else(|| Refusal::new(BAD_REQUEST, format!("No query with id {query_id}")))?;
-                rights::check_owner(&caller, &query)?;
+                    node.transients.find(&query_id).ok_or_else(|| ApiError::new(BAD_REQUEST, format!("No query with id {query_id}")))?;
+                permissions::check_owner(&caller, &query)?;
                 query.end(Ok(()));
                 return Ok(Response::default());
             }
@@ -141,7 +141,7 @@ impl Api for Rest {
     }
 
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
-        Refusal::of_status(status, message).into_response()
+        ApiError::of_status(status, message).into_response()
     }
 
     fn rules(&self, method: &Method, path: &str) -> Option<Rules> {
@@ -153,7 +153,7 @@ impl Api for Rest {
     }
 }
 
-impl Observed for Rest {
+impl Monitored for Rest {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         Box::pin(health::metrics(&self.node, format))
     }

@@ -14,11 +14,11 @@ use crate::budgets::QUERY_BYTES;
 const RECOVERED_AFTER: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
-pub(crate) struct Retries {
+pub(crate) struct RestartPolicy {
     last: Option<StreamsError>,
 }
 
-impl Retries {
+impl RestartPolicy {
     /// Records a failure, and returns whether automatic restarts must stop.
     pub(crate) fn must_wait(&mut self, failure: &StreamsError, ran_for: Duration, leaves_repeats: bool) -> bool {
         // Streams passes the error of a closure on as text.
@@ -42,9 +42,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_query_tries_again_unless_that_keeps_repeating_rows() {
+    fn query_restarts_unless_it_keeps_writing_duplicates() {
         let waits = |failure: &dyn Fn(usize) -> StreamsError, leaves_repeats| {
-            let mut retries = Retries::default();
+            let mut retries = RestartPolicy::default();
             [0, 1].map(|partition| retries.must_wait(&failure(partition), Duration::ZERO, leaves_repeats))
         };
         let refused = |_| StreamsError::Cluster("the changelog is not authorized".to_owned());

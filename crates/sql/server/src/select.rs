@@ -4,20 +4,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hyper::{Request, Response};
-use ottla_resource_limits::polled_aside;
+use ottla_resource_limits::poll_blocking;
 use ottla_service::caller::Caller;
 use ottla_service::websocket;
 use ottla_sql::Select;
 use ottla_sql_language::ast::{ExprKind, Query, SelectItem, SourceKind, Statement};
 use percent_encoding::percent_decode_str;
 
-use crate::answer::{Answer, Media, fail};
+use crate::query_response::{QueryResponse, Media, fail};
 use crate::node::Node;
 use crate::plans::Pull;
-use crate::pull::Share;
-use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result, blocking};
+use crate::pull::ForwardedPart;
+use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, ApiError, Result, blocking};
 use crate::session::{Arguments, Session, read_body, statements_of};
-use crate::{print, pull, push, rights};
+use crate::{print, pull, push, permissions};
 
 /// Requests below this size are parsed inline without delaying others.
 const SHORT_REQUEST: usize = 4_096;
@@ -29,10 +29,10 @@ pub(crate) async fn over_http(node: &Arc<Node>, request: &Request<Bytes>, is_old
 
 pub(crate) fn over_websocket(node: &Arc<Node>, request: &mut Request<Bytes>) -> Result<Response<Bytes>> {
     let parameter = request.uri().query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("request="));
-    let parameter = parameter.ok_or_else(|| Refusal::new(BAD_REQUEST, "missing request parameter"))?;
+    let parameter = parameter.ok_or_else(|| ApiError::new(BAD_REQUEST, "missing request parameter"))?;
     let body: Vec<u8> = percent_decode_str(&parameter.replace('+', " ")).collect();
     let (response, socket) =
-        websocket::accept(request).ok_or_else(|| Refusal::new(BAD_REQUEST, "This route needs a WebSocket; without one, use /query."))?;
+        websocket::accept(request).ok_or_else(|| ApiError::new(BAD_REQUEST, "This route needs a WebSocket; without one, use /query."))?;
     let (node, caller) = (Arc::clone(node), Caller::of(request));
     tokio::spawn(async move {
         match start(&node, &body, &caller).await {
@@ -44,7 +44,7 @@ pub(crate) fn over_websocket(node: &Arc<Node>, request: &mut Request<Bytes>) -> 
 }
 
 /// The answer, and whether it will end with a final message.
-async fn start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(Answer, bool)> {
+async fn start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(QueryResponse, bool)> {
     if let Some(pull) = node.view().plans.of_request(body) {
         return pull::run(node, &pull, None, caller).await.map(|answer| (answer, false)).map_err(|refusal| refusal.about(&pull.text));
     }
@@ -52,14 +52,14 @@ async fn start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(Answer
     let started = Box::pin(plan_and_start(node, body, caller));
     // Variables can make a short request long, and JSON may escape their dollar signs.
     let is_short = body.len() < SHORT_REQUEST && !body.contains(&b'$') && !body.windows(2).any(|pair| pair == b"\\u");
-    if is_short { started.await } else { polled_aside(started).await }
+    if is_short { started.await } else { poll_blocking(started).await }
 }
 
-async fn plan_and_start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(Answer, bool)> {
+async fn plan_and_start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(QueryResponse, bool)> {
     let arguments: Arguments = read_body(body)?;
     let session = Session::of(&arguments, &node.config, caller.clone())?;
     let script = arguments.sql.as_deref().unwrap_or_default();
-    let share = Share::of(&arguments)?;
+    let share = ForwardedPart::of(&arguments)?;
     if let Some(offset) = arguments.command_sequence_number {
         node.commands.await_offset(offset).await?;
     }
@@ -70,16 +70,16 @@ async fn plan_and_start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Resul
         [only] => only.text,
         all => {
             return Err(
-                Refusal::new(BAD_STATEMENT, format!("Expected exactly one KSQL statement; found {} instead", all.len())).about(script)
+                ApiError::new(BAD_STATEMENT, format!("Expected exactly one KSQL statement; found {} instead", all.len())).about(script)
             );
         }
     };
     let (text, statement) = session.prepare(text, &node.view().engine, &node.config)?;
-    rights::check_statement(caller, &node.view().engine, &statement)?;
+    permissions::check_statement(caller, &node.view().engine, &statement)?;
     let started = match statement {
         Statement::Query(query) => select(node, body, share, session, query.into(), &text).await,
         Statement::Print(print) => print::start(node, &session, print, &text).await.map(|answer| (answer, false)),
-        _ => return Err(Refusal::new(BAD_STATEMENT, "Statement type not supported for this resource: send it to /ksql.").about(&text)),
+        _ => return Err(ApiError::new(BAD_STATEMENT, "Statement type not supported for this resource: send it to /ksql.").about(&text)),
     };
     started.map_err(|mut refusal| {
         if refusal.code == BAD_STATEMENT && !refusal.message.contains("\nStatement: ") {
@@ -101,11 +101,11 @@ fn has_calls(query: &Query) -> bool {
 async fn select(
     node: &Arc<Node>,
     body: &[u8],
-    share: Option<Share>,
+    share: Option<ForwardedPart>,
     session: Session,
     statement: Arc<Query>,
     text: &str,
-) -> Result<(Answer, bool)> {
+) -> Result<(QueryResponse, bool)> {
     let query = Arc::clone(&statement);
     for join in &query.joins {
         node.view_with(&join.relation.source.name).await;
@@ -121,7 +121,7 @@ async fn select(
     let (engine, overrides) = (node.engine_of(caller, &view.engine)?, properties.clone());
     let plan = move || Ok(engine.select(&query, &overrides, &topics)?);
     let query = match if is_quick { plan()? } else { blocking(plan).await? } {
-        Select::Transient(query) => return polled_aside(push::start(node, caller, query, text)).await.map(|answer| (answer, true)),
+        Select::Transient(query) => return poll_blocking(push::start(node, caller, query, text)).await.map(|answer| (answer, true)),
         Select::Pull(query) => query,
     };
     let pull = Arc::new(Pull { query, text: text.to_owned(), properties });

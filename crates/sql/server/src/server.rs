@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use ottla_security::internal::http_client::{self, HttpClient};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_server::{self, BindError, Listener};
-use ottla_service::shares::Shares;
+use ottla_service::shares::FairQuota;
 use ottla_sql::{Engine, Properties};
 use ottla_sql_formats::SchemaRegistry;
 use ottla_streams::StreamsPool;
@@ -17,13 +17,13 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use crate::commands::Commands;
-use crate::config::{Config, Lent, Ports};
+use crate::commands::CommandTopic;
+use crate::config::{Config, InheritedSecurity, ListenerConfig};
 use crate::connectors::Connectors;
 use crate::kafka::Kafka;
-use crate::node::{Counts, Node, View};
-use crate::persistent::{Persistent, Workshop, declared_topics};
-use crate::refusal::{Refusal, SHUTTING_DOWN};
+use crate::node::{Counts, Node, CatalogView};
+use crate::persistent::{Persistent, QueryEnv, declared_topics};
+use crate::api_error::{ApiError, SHUTTING_DOWN};
 use crate::registries::Registries;
 use crate::rest::Rest;
 use crate::session::Session;
@@ -57,12 +57,12 @@ impl Server {
     /// `properties` are those of ksql-server.properties; `listeners=http://localhost:0` takes a
     /// free port.
     pub async fn start(properties: BTreeMap<String, String>) -> Result<Server, StartError> {
-        Server::start_with(properties, Lent::default()).await
+        Server::start_with(properties, InheritedSecurity::default()).await
     }
 
     /// Without the box, each crate that starts a server would compile it again.
     #[inline(never)]
-    pub(crate) fn start_with(properties: Properties, lent: Lent) -> Pending<'static, Result<Server, StartError>> {
+    pub(crate) fn start_with(properties: Properties, lent: InheritedSecurity) -> Pending<'static, Result<Server, StartError>> {
         Box::pin(async {
             // Programs that start ksqlDB wait for this line.
             start(properties, lent).await.inspect(|_| info!("Server up and running")).map_err(|error| {
@@ -79,7 +79,7 @@ impl Server {
 
     /// The readiness message for stdout.
     pub fn ready_line(&self) -> String {
-        match &self.persistent.workshop.config.queries_file {
+        match &self.persistent.query_env.config.queries_file {
             Some(file) => format!("sql runs the queries of {file}"),
             None => format!("sql ready on {}", self.urls.join(",")),
         }
@@ -110,7 +110,7 @@ impl Server {
 
 fn end_requests(node: &Node) {
     node.stopping.send_replace(true);
-    node.transients.all().iter().for_each(|transient| transient.end(Err(Refusal::new(SHUTTING_DOWN, "The server is shutting down."))));
+    node.transients.all().iter().for_each(|transient| transient.end(Err(ApiError::new(SHUTTING_DOWN, "The server is shutting down."))));
 }
 
 impl Drop for Server {
@@ -124,7 +124,7 @@ impl Drop for Server {
 }
 
 /// Ports that are bound, and not served yet.
-struct Bound {
+struct BoundPorts {
     listeners: Vec<Listener>,
     urls: Vec<String>,
     scheme: &'static str,
@@ -132,7 +132,7 @@ struct Bound {
     peers: HttpClient,
 }
 
-async fn bind(ports: &mut Ports, config: &Config) -> anyhow::Result<Bound> {
+async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<BoundPorts> {
     let mut listeners = Vec::new();
     for endpoint in &mut ports.listeners {
         let socket = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
@@ -156,7 +156,7 @@ async fn bind(ports: &mut Ports, config: &Config) -> anyhow::Result<Bound> {
     ports.options.names.own =
         ports.listeners.iter().map(|endpoint| &endpoint.host).chain([&host]).chain(&ports.host_name).cloned().collect();
     let limits = http_client::Limits { response_timeout: config.forward_timeout, ..Default::default() };
-    Ok(Bound {
+    Ok(BoundPorts {
         listeners,
         urls: ports.listeners.iter().map(|endpoint| endpoint.url()).collect(),
         scheme: if wanted.unwrap_or(own.scheme()) == "https" { "https" } else { "http" },
@@ -165,7 +165,7 @@ async fn bind(ports: &mut Ports, config: &Config) -> anyhow::Result<Bound> {
     })
 }
 
-async fn start(properties: Properties, lent: Lent) -> anyhow::Result<Server> {
+async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Result<Server> {
     let mut warnings = Vec::new();
     let (mut config, mut ports) = Config::read(properties, &lent, &mut warnings)?;
     warnings.iter().for_each(|warning| warn!("{warning}"));
@@ -173,20 +173,20 @@ async fn start(properties: Properties, lent: Lent) -> anyhow::Result<Server> {
     let registries = Registries::new(&config.registry, lent.has_registry_login)?;
     let registry = registries.own.clone().map(|registry| registry as Arc<dyn SchemaRegistry>);
     let engine =
-        Engine::new(&config.engine, registry.clone())?.with_budgets(config.budgets.of_clients.clone(), config.budgets.of_stored.clone());
+        Engine::new(&config.engine, registry.clone())?.with_budgets(config.budgets.client_rows.clone(), config.budgets.persistent_rows.clone());
     let bound = if config.queries_file.is_none() { Some(bind(&mut ports, &config).await?) } else { None };
     let pool = StreamsPool::connect(config.streams.clone(), std::thread::available_parallelism().map_or(1, usize::from)).await?;
     let (kafka, counts) = (Kafka::connect(&config.streams).await?, Counts::default());
     let loaded = match bound {
-        Some(bound) => Some((bound, Commands::load(&kafka, &config, engine.clone()).await?)),
+        Some(bound) => Some((bound, CommandTopic::load(&kafka, &config, engine.clone()).await?)),
         None => None,
     };
     let log = processing_log::start(&kafka, &config.processing_log, &counts.processing_log).await?;
     let address = loaded.as_ref().map(|(bound, _)| bound.address.clone());
     let command_topic = loaded.as_ref().map(|(_, (commands, _))| commands.topic_id());
-    let workshop = Workshop::new(Arc::clone(&config), kafka.clone(), registry.clone(), pool, log, address, command_topic);
-    let mut server = Server { urls: Vec::new(), persistent: Arc::new(Persistent::new(workshop)), served: None };
-    let Some((Bound { listeners, urls, scheme, address, peers }, (commands, position))) = loaded else {
+    let query_env = QueryEnv::new(Arc::clone(&config), kafka.clone(), registry.clone(), pool, log, address, command_topic);
+    let mut server = Server { urls: Vec::new(), persistent: Arc::new(Persistent::new(query_env)), served: None };
+    let Some((BoundPorts { listeners, urls, scheme, address, peers }, (commands, position))) = loaded else {
         if kafka.describe(&config.command_topic()).await?.is_some() {
             bail!(
                 "the service {} has a command topic, and the file's queries would share state with its; choose another ksql.service.id",
@@ -207,8 +207,8 @@ async fn start(properties: Properties, lent: Lent) -> anyhow::Result<Server> {
         persistent: Arc::clone(&server.persistent),
         transients: Default::default(),
         guarantees: Default::default(),
-        view: RwLock::new(View::new(engine)),
-        slow_pulls: Shares::new(config.pull_limit),
+        view: RwLock::new(CatalogView::new(engine)),
+        slow_pulls: FairQuota::new(config.pull_limit),
         stopping: watch::Sender::new(false),
         config,
         kafka,
@@ -244,7 +244,7 @@ async fn finish_removals(node: &Node) -> anyhow::Result<()> {
         if groups.contains(&application) {
             node.persistent.remove_later(application, Arc::clone(&declared));
         } else {
-            node.persistent.workshop.remove_state(&application).await;
+            node.persistent.query_env.remove_state(&application).await;
         }
     }
     Ok(())

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 use ottla_service::caller::Caller;
 use ottla_sql::{Properties, check_property, session_property};
 use ottla_sql_language::ast::Statement;
-use ottla_sql_language::{Grammar, Piece, Place, SqlError, TypeRegistry, Variables, split, substitute};
+use ottla_sql_language::{Grammar, StatementText, Span, SqlError, TypeRegistry, Variables, split, substitute};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::config::{Config, STREAMS, SUBSTITUTION};
-use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result};
+use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, ApiError, Result};
 
 const MAX_STATEMENTS: usize = 10_000;
 const MAX_VARIABLES_BYTES: usize = 16 << 20;
 
 /// Substrings of server-only properties, which could expose other hosts, files or secrets.
-const OF_SERVER: [&str; 12] = [
+const SERVER_ONLY: [&str; 12] = [
     "bootstrap.",
     "security.",
     "ssl.",
@@ -51,7 +51,7 @@ pub(crate) fn read_body<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     serde_json::from_slice(body).map_err(|error| {
         // The error's own text may repeat a secret.
         let what = if error.is_data() { "a field is missing or has the wrong type" } else { "it is malformed" };
-        Refusal::new(BAD_REQUEST, format!("Invalid JSON in request: {what} at line {}, column {}", error.line(), error.column()))
+        ApiError::new(BAD_REQUEST, format!("Invalid JSON in request: {what} at line {}, column {}", error.line(), error.column()))
     })
 }
 
@@ -67,10 +67,10 @@ fn short_name(name: &str) -> &str {
 /// Refuses a property that no request may set.
 pub(crate) fn check_name(name: &str, config: &Config) -> Result<()> {
     match denial(name, config) {
-        Some(denial) => Err(Refusal::new(BAD_REQUEST, denial)),
+        Some(denial) => Err(ApiError::new(BAD_REQUEST, denial)),
         None if name == SUBSTITUTION || session_property(name).is_some() => Ok(()),
         // The property is not settable, so this fails with the reason.
-        None => check_property(name, "").map_err(|error| Refusal::new(BAD_REQUEST, error.message)),
+        None => check_property(name, "").map_err(|error| ApiError::new(BAD_REQUEST, error.message)),
     }
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn check_name(name: &str, config: &Config) -> Result<()> {
 fn denial(name: &str, config: &Config) -> Option<String> {
     let short = short_name(name);
     let is_listed = config.denied_overrides.iter().any(|denied| short_name(denied) == short);
-    let is_of_server = !short.starts_with("ksql.") && OF_SERVER.iter().any(|part| short.contains(part));
+    let is_of_server = !short.starts_with("ksql.") && SERVER_ONLY.iter().any(|part| short.contains(part));
     (is_listed || is_of_server).then(|| format!("One or more properties overrides set locally are prohibited by the KSQL server: [{name}]"))
 }
 
@@ -97,7 +97,7 @@ impl Session {
     pub(crate) fn of(arguments: &Arguments, config: &Config, caller: Caller) -> Result<Session> {
         let mut session = Session { caller, ..Session::default() };
         for (name, value) in texts(&arguments.properties) {
-            session.set(name, &value, config).map_err(|refusal| Refusal::new(BAD_REQUEST, refusal.message))?;
+            session.set(name, &value, config).map_err(|refusal| ApiError::new(BAD_REQUEST, refusal.message))?;
         }
         texts(&arguments.session_variables).for_each(|(name, value)| session.variables.define(name, value));
         Ok(session)
@@ -105,7 +105,7 @@ impl Session {
 
     fn set(&mut self, name: &str, value: &str, config: &Config) -> Result<()> {
         if let Some(denial) = denial(name, config) {
-            return Err(Refusal::new(BAD_STATEMENT, denial));
+            return Err(ApiError::new(BAD_STATEMENT, denial));
         }
         if name == SUBSTITUTION {
             let invalid =
@@ -128,21 +128,21 @@ impl Session {
     pub(crate) fn prepare(&self, text: &str, types: &dyn TypeRegistry, config: &Config) -> Result<(String, Statement)> {
         let substitutes = self.substitutes.unwrap_or(config.substitutes_variables);
         let filled = if substitutes { substitute(text, &self.variables) } else { Ok(text.to_owned()) };
-        let filled = filled.map_err(|error| Refusal::from(error).about(text))?;
+        let filled = filled.map_err(|error| ApiError::from(error).about(text))?;
         let parsed = split(&filled).first().map(|piece| piece.parse(types, Grammar::Server));
         let statement = parsed.unwrap_or_else(|| Err(SqlError::new("There is no statement.")));
-        statement.map_err(|error| Refusal::from(error).about(&filled)).map(|statement| (filled, statement))
+        statement.map_err(|error| ApiError::from(error).about(&filled)).map(|statement| (filled, statement))
     }
 
     /// Carries out SET, UNSET, DEFINE or UNDEFINE. Returns false for every other statement.
-    pub(crate) fn obey(&mut self, statement: &Statement, config: &Config) -> Result<bool> {
+    pub(crate) fn apply_local(&mut self, statement: &Statement, config: &Config) -> Result<bool> {
         match statement {
             Statement::Set { name, value } => self.set(name, value, config)?,
             Statement::Unset { name } => self.unset(name),
             Statement::Define { name, value } => {
                 self.defined_bytes += value.len();
                 if self.defined_bytes > MAX_VARIABLES_BYTES {
-                    return Err(Refusal::new(BAD_STATEMENT, format!("The variables of a request may have {MAX_VARIABLES_BYTES} bytes.")));
+                    return Err(ApiError::new(BAD_STATEMENT, format!("The variables of a request may have {MAX_VARIABLES_BYTES} bytes.")));
                 }
                 self.variables.define(name, value);
             }
@@ -154,10 +154,10 @@ impl Session {
 }
 
 /// Splits a script into statements and checks their syntax.
-pub(crate) fn statements_of(script: &str) -> Result<Vec<Piece<'_>>> {
+pub(crate) fn statements_of(script: &str) -> Result<Vec<StatementText<'_>>> {
     let pieces: Vec<_> = split(script).into_iter().filter(|piece| !piece.text.is_empty()).collect();
     if pieces.len() > MAX_STATEMENTS {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             BAD_REQUEST,
             format!("A request may have {MAX_STATEMENTS} statements, and this one has {}.", pieces.len()),
         ));
@@ -166,14 +166,14 @@ pub(crate) fn statements_of(script: &str) -> Result<Vec<Piece<'_>>> {
     for piece in pieces.iter().filter(|piece| !piece.text.contains("${")) {
         piece.check_syntax(Grammar::Server).map_err(|error| {
             let place = error.place.map(|place| within(piece.place, place));
-            Refusal::from(SqlError { place, ..error }).about(piece.text)
+            ApiError::from(SqlError { place, ..error }).about(piece.text)
         })?;
     }
     Ok(pieces)
 }
 
 /// Makes a span in the script relative to its statement.
-fn within(statement: Place, Place { start, end, line, column }: Place) -> Place {
+fn within(statement: Span, Span { start, end, line, column }: Span) -> Span {
     let column = if line == statement.line { column + 1 - statement.column } else { column };
-    Place { start: start - statement.start, end: end - statement.start, line: line + 1 - statement.line, column }
+    Span { start: start - statement.start, end: end - statement.start, line: line + 1 - statement.line, column }
 }

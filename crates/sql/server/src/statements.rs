@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_resource_limits::polled_aside;
+use ottla_resource_limits::poll_blocking;
 use ottla_service::caller::Caller;
 use ottla_sql::{Applied, Engine, PersistentQuery, Plan, Sandbox, Start};
 use ottla_sql_language::ast::Statement;
@@ -15,29 +15,29 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
-use crate::budgets::Files;
+use crate::budgets::FilePermits;
 use crate::connectors::warning;
-use crate::ledger::{Action, Fate};
+use crate::ledger::{Action, EntryOutcome};
 use crate::node::Node;
 use crate::persistent::declared_topics;
-use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, BEHIND, Refusal, Result, WRONG_ROUTE, blocking};
+use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, BEHIND, ApiError, Result, WRONG_ROUTE, blocking};
 use crate::session::{Arguments, Session, read_body, statements_of};
-use crate::{assertions, describe, first_offsets, inserts, rights};
+use crate::{assertions, describe, first_offsets, inserts, permissions};
 
 /// How long a statement waits for its query to read its topics.
 const START_WAIT: Duration = Duration::from_secs(5);
 /// The time for the brokers to learn of a topic that another server has made.
-const OVERTAKEN_PAUSE: Duration = Duration::from_millis(20);
+const RACE_BACKOFF: Duration = Duration::from_millis(20);
 /// A request runs no further statement once its entities have this size.
 const MAX_ANSWER_BYTES: usize = 16 << 20;
 
 pub(crate) async fn answer(node: &Arc<Node>, body: &[u8], caller: Caller) -> Result<Value> {
-    polled_aside(read_and_run(node, body, caller)).await
+    poll_blocking(read_and_run(node, body, caller)).await
 }
 
 async fn read_and_run(node: &Arc<Node>, body: &[u8], caller: Caller) -> Result<Value> {
     let arguments: Arguments = read_body(body)?;
-    let script = arguments.sql.as_deref().ok_or_else(|| Refusal::new(BAD_REQUEST, "The request needs its statements as \"ksql\"."))?;
+    let script = arguments.sql.as_deref().ok_or_else(|| ApiError::new(BAD_REQUEST, "The request needs its statements as \"ksql\"."))?;
     if let Some(offset) = arguments.command_sequence_number {
         node.commands.await_offset(offset).await?;
     }
@@ -50,7 +50,7 @@ pub(crate) async fn run(node: &Arc<Node>, script: &str, mut session: Session) ->
     let _ = timeout(Duration::from_secs(1), node.commands.catch_up()).await;
     if texts.len() > 1 {
         let (node, texts, session) = (Arc::clone(node), texts.clone(), session.clone());
-        blocking(move || rehearse(&node, &texts, session)).await?;
+        blocking(move || dry_run(&node, &texts, session)).await?;
     }
     let (mut entities, mut bytes) = (Vec::new(), 0);
     for text in &texts {
@@ -60,7 +60,7 @@ pub(crate) async fn run(node: &Arc<Node>, script: &str, mut session: Session) ->
             let message = format!(
                 "The answer has reached {MAX_ANSWER_BYTES} bytes. This statement and the later ones have not run: send them again."
             );
-            Err(Refusal::new(BAD_REQUEST, message).about(text))
+            Err(ApiError::new(BAD_REQUEST, message).about(text))
         };
         match outcome {
             Ok(entity) => {
@@ -96,11 +96,11 @@ pub(crate) fn is_command(statement: &Statement) -> bool {
 
 fn check_kind(statement: &Statement) -> Result<()> {
     match statement {
-        Statement::Query(_) | Statement::Print(_) => Err(Refusal::new(
+        Statement::Query(_) | Statement::Print(_) => Err(ApiError::new(
             WRONG_ROUTE,
             "The following statement types should be issued to the websocket endpoint '/query':\n\t* PRINT\n\t* SELECT",
         )),
-        Statement::AlterSystem { .. } => Err(Refusal::new(
+        Statement::AlterSystem { .. } => Err(ApiError::new(
             BAD_STATEMENT,
             "Cannot alter system properties while the server runs. Change its file, or use SET for a session.",
         )),
@@ -113,21 +113,21 @@ fn terminated_push(node: &Node, statement: &Statement) -> Option<Arc<crate::tran
     if let Statement::Terminate(Some(id)) = statement { node.transients.find(&id.name) } else { None }
 }
 
-fn rehearse(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
+fn dry_run(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
     let (mut engine, topics) = (node.engine_of(&session.caller, &node.view().engine)?, node.kafka.topics());
     let (sandbox, mut ended) = (Sandbox::over(&topics), Vec::new());
     for text in texts {
         let (text, statement) = session.prepare(text, &engine, &node.config)?;
         let mut step = || {
             check_kind(&statement)?;
-            rights::check_statement(&session.caller, &engine, &statement)?;
+            permissions::check_statement(&session.caller, &engine, &statement)?;
             match &statement {
-                _ if session.obey(&statement, &node.config)? || terminated_push(node, &statement).is_some() => {}
+                _ if session.apply_local(&statement, &node.config)? || terminated_push(node, &statement).is_some() => {}
                 _ if is_command(&statement) => {
                     if !session.caller.may_do_all() {
-                        rights::check_plan(&session.caller, &engine, &engine.plan(&statement, &text, &session.properties, &sandbox)?)?;
+                        permissions::check_plan(&session.caller, &engine, &engine.plan(&statement, &text, &session.properties, &sandbox)?)?;
                     }
-                    let applied = engine.rehearse(&statement, &text, &session.properties, &sandbox)?;
+                    let applied = engine.dry_run(&statement, &text, &session.properties, &sandbox)?;
                     check_id(node, &applied, &ended)?;
                     ended.extend(applied.terminated.iter().map(|query| query.application_id.clone()));
                 }
@@ -139,7 +139,7 @@ fn rehearse(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
             }
             Ok(())
         };
-        step().map_err(|refusal: Refusal| refusal.about(&text))?;
+        step().map_err(|refusal: ApiError| refusal.about(&text))?;
     }
     Ok(())
 }
@@ -148,7 +148,7 @@ fn rehearse(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
 fn check_id(node: &Node, applied: &Applied, also_ended: &[String]) -> Result<()> {
     match &applied.started {
         Some(query) if node.commands.ledger().retired.contains(&query.application_id) || also_ended.contains(&query.application_id) => {
-            Err(Refusal::new(
+            Err(ApiError::new(
                 BAD_STATEMENT,
                 format!("Query ID '{}' belonged to a query that was terminated. Choose another QUERY_ID.", query.id),
             ))
@@ -171,12 +171,12 @@ async fn execute(node: &Arc<Node>, text: &str, session: &mut Session) -> Result<
 async fn carry_out(node: &Arc<Node>, statement: Statement, text: &str, session: &mut Session) -> Result<Option<Value>> {
     check_kind(&statement)?;
     let caller = &session.caller.clone();
-    rights::check_statement(caller, &node.view().engine, &statement)?;
-    if session.obey(&statement, &node.config)? {
+    permissions::check_statement(caller, &node.view().engine, &statement)?;
+    if session.apply_local(&statement, &node.config)? {
         return Ok(None);
     }
     if let Some(transient) = terminated_push(node, &statement) {
-        rights::check_owner(caller, &transient)?;
+        permissions::check_owner(caller, &transient)?;
         transient.end(Ok(()));
         caller.changed(text);
         return Ok(Some(json!({ "@type": "terminate_query", "queryId": transient.id, "wasTerminated": true })));
@@ -214,7 +214,7 @@ async fn carry_out(node: &Arc<Node>, statement: Statement, text: &str, session: 
             assertions::topic(node, &topic, exists, &properties, timeout).await?
         }
         Statement::AssertSchema { subject, id, exists, timeout } => assertions::schema(node, caller, subject, id, exists, timeout).await?,
-        _ => return Err(Refusal::new(BAD_STATEMENT, "Only a shell or a test file may hold this statement.")),
+        _ => return Err(ApiError::new(BAD_STATEMENT, "Only a shell or a test file may hold this statement.")),
     }))
 }
 
@@ -230,22 +230,22 @@ fn perform(node: &Node, mut engine: Engine, text: &str, Session { caller, proper
     let topics = node.kafka.topics();
     let statement = engine.parse(text)?;
     // This engine may be newer than the one that the statement was checked with.
-    rights::check_statement(caller, &engine, &statement)?;
+    permissions::check_statement(caller, &engine, &statement)?;
     let mut plan = node.engine_of(caller, &engine)?.plan(&statement, text, properties, &topics)?;
-    rights::check_plan(caller, &engine, &plan)?;
+    permissions::check_plan(caller, &engine, &plan)?;
     if !plan.is_empty() {
         // Test that the command applies, because every server will have to apply it.
         let (known, applied) = (engine.clone(), engine.apply(&plan.command)?);
         check_id(node, &applied, &[])?;
         // A query stored without enough resources could displace an older one at the next start.
         if let Some(query) = applied.started.as_ref().filter(|query| known.query(&query.id).is_none()) {
-            Handle::current().block_on(node.persistent.workshop.take_files(&mut Files::default(), query))?;
+            Handle::current().block_on(node.persistent.query_env.take_files(&mut FilePermits::default(), query))?;
         }
         if let Some(query) = &applied.started {
-            Handle::current().block_on(settle_start(node, &mut plan, query, known.query(&query.id).map(|old| &**old)));
+            Handle::current().block_on(record_start(node, &mut plan, query, known.query(&query.id).map(|old| &**old)));
         }
         match plan.perform(&topics) {
-            Err(_) if topics.was_overtaken() => return Ok(None),
+            Err(_) if topics.lost_create_race() => return Ok(None),
             performed => performed?,
         }
     }
@@ -253,7 +253,7 @@ fn perform(node: &Node, mut engine: Engine, text: &str, Session { caller, proper
 }
 
 /// Stores the query's processing guarantee and starting offsets in its command.
-async fn settle_start(node: &Node, plan: &mut Plan, query: &PersistentQuery, replaced: Option<&PersistentQuery>) {
+async fn record_start(node: &Node, plan: &mut Plan, query: &PersistentQuery, replaced: Option<&PersistentQuery>) {
     let decision = node.guarantees.decide(&node.kafka, query, replaced).await;
     if let Some(warning) = decision.warning {
         warn!("{warning}");
@@ -271,11 +271,11 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
     let turn = node.commands.writing.lock().await;
     let mut performed = Vec::new();
     let (plan, offset, applied) = match store(node, text, session, &mut performed).await {
-        Ok(Stored::Needless(plan)) => return Ok(warning(plan.warnings.join(" "))),
-        Ok(Stored::Counted { plan, offset, applied }) => (plan, offset, applied),
+        Ok(StoreOutcome::NoOp(plan)) => return Ok(warning(plan.warnings.join(" "))),
+        Ok(StoreOutcome::Accepted { plan, offset, applied }) => (plan, offset, applied),
         Err(refusal) => {
             if refusal.code != BEHIND {
-                take_back(node, performed).await;
+                roll_back(node, performed).await;
             }
             return Err(refusal);
         }
@@ -305,13 +305,13 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
     }))
 }
 
-enum Stored {
-    Needless(Arc<Plan>),
-    Counted { plan: Arc<Plan>, offset: i64, applied: Applied },
+enum StoreOutcome {
+    NoOp(Arc<Plan>),
+    Accepted { plan: Arc<Plan>, offset: i64, applied: Applied },
 }
 
 /// Plans and appends until the entry is accepted. `performed` collects plans with side effects.
-async fn store(node: &Arc<Node>, text: &str, session: &Session, performed: &mut Vec<Performed>) -> Result<Stored> {
+async fn store(node: &Arc<Node>, text: &str, session: &Session, performed: &mut Vec<Performed>) -> Result<StoreOutcome> {
     let deadline = Instant::now() + node.config.command_timeout;
     while Instant::now() < deadline {
         node.commands.catch_up().await?;
@@ -321,27 +321,27 @@ async fn store(node: &Arc<Node>, text: &str, session: &Session, performed: &mut 
         };
         let (own, text, session) = (Arc::clone(node), text.to_owned(), session.clone());
         let Some(attempt) = blocking(move || perform(&own, engine, &text, &session)).await? else {
-            sleep(OVERTAKEN_PAUSE).await;
+            sleep(RACE_BACKOFF).await;
             continue;
         };
         let plan = Arc::clone(&attempt.plan);
         if plan.is_empty() {
-            return Ok(Stored::Needless(plan));
+            return Ok(StoreOutcome::NoOp(plan));
         }
         performed.push(attempt);
-        if let Fate::Counted { offset, applied } =
+        if let EntryOutcome::Accepted { offset, applied } =
             node.commands.write(&plan.command.id, follows, Action::Command(Box::new(plan.command.clone()))).await?
         {
-            return Ok(Stored::Counted { plan, offset, applied });
+            return Ok(StoreOutcome::Accepted { plan, offset, applied });
         }
     }
-    Err(Refusal::of_status(hyper::StatusCode::SERVICE_UNAVAILABLE, "Other servers kept writing statements first. Try again."))
+    Err(ApiError::of_status(hyper::StatusCode::SERVICE_UNAVAILABLE, "Other servers kept writing statements first. Try again."))
 }
 
 /// Deletes the topics created for a rejected statement, unless the winning statement uses them.
-async fn take_back(node: &Node, mut performed: Vec<Performed>) {
+async fn roll_back(node: &Node, mut performed: Vec<Performed>) {
     let declared = declared_topics(&node.view().engine);
     performed.retain(|it| !it.created.is_empty() && !it.created.iter().any(|topic| declared.contains(topic)));
     let topics = node.kafka.topics();
-    let _ = tokio::task::spawn_blocking(move || performed.iter().for_each(|it| it.plan.take_back(&topics))).await;
+    let _ = tokio::task::spawn_blocking(move || performed.iter().for_each(|it| it.plan.roll_back(&topics))).await;
 }

@@ -11,10 +11,10 @@ use ottla_wire::internal::Collect;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::ledger::{Action, Fate};
+use crate::ledger::{Action, EntryOutcome};
 use crate::node::Node;
-use crate::refusal::{BAD_REQUEST, Refusal, Result, SERVER_ERROR, blocking};
-use crate::rights;
+use crate::api_error::{BAD_REQUEST, ApiError, Result, SERVER_ERROR, blocking};
+use crate::permissions;
 use crate::session::read_body;
 
 const COMMAND_ID: &str = "cluster/CLUSTER/terminate";
@@ -26,7 +26,7 @@ struct Arguments {
 }
 
 /// The sink topics that match a pattern, each with the parts that have subjects.
-fn doomed(engine: &Engine, patterns: &[Pattern]) -> Vec<(String, Vec<Part>)> {
+fn topics_to_delete(engine: &Engine, patterns: &[Pattern]) -> Vec<(String, Vec<Part>)> {
     let of_users: BTreeSet<_> = engine.sources().filter(|source| !source.is_derived).map(|source| &source.topic).collect_set();
     let is_named = |topic: &str| patterns.iter().any(|pattern| pattern.is_match(topic).unwrap_or(false));
     let sources = engine.sources().filter(|source| !of_users.contains(&source.topic) && is_named(&source.topic));
@@ -41,25 +41,25 @@ pub(crate) async fn terminate(node: &Arc<Node>, body: &[u8], caller: &Caller) ->
     let Arguments { delete_topic_list } = read_body(body)?;
     let patterns = delete_topic_list
         .iter()
-        .map(|text| Pattern::whole(text).map_err(|_| Refusal::new(BAD_REQUEST, format!("Invalid pattern: {text}"))));
+        .map(|text| Pattern::whole(text).map_err(|_| ApiError::new(BAD_REQUEST, format!("Invalid pattern: {text}"))));
     let patterns: Vec<_> = patterns.collect::<Result<_>>()?;
-    for (topic, _) in doomed(&node.view().engine, &patterns) {
-        rights::on_topic(caller, AclOperation::Delete, &topic)?;
+    for (topic, _) in topics_to_delete(&node.view().engine, &patterns) {
+        permissions::on_topic(caller, AclOperation::Delete, &topic)?;
     }
     // The server does not end while this is held.
     let _turn = node.commands.writing.lock().await;
     let offset = loop {
         node.commands.catch_up().await?;
         let follows = Some(node.commands.ledger()).filter(|ledger| !ledger.is_terminated).map(|ledger| ledger.counted);
-        let follows = follows.ok_or_else(|| Refusal::new(BAD_REQUEST, "The service has been terminated already."))?;
-        if let Fate::Counted { offset, .. } = node.commands.write(COMMAND_ID, follows, Action::Terminate {}).await? {
+        let follows = follows.ok_or_else(|| ApiError::new(BAD_REQUEST, "The service has been terminated already."))?;
+        if let EntryOutcome::Accepted { offset, .. } = node.commands.write(COMMAND_ID, follows, Action::Terminate {}).await? {
             break offset;
         }
     };
     node.persistent.await_removals().await;
     let failed =
-        |error: &dyn std::fmt::Display| Refusal::new(SERVER_ERROR, format!("The service was terminated, but not all was deleted: {error}"));
-    for (topic, parts) in doomed(&node.view().engine, &patterns) {
+        |error: &dyn std::fmt::Display| ApiError::new(SERVER_ERROR, format!("The service was terminated, but not all was deleted: {error}"));
+    for (topic, parts) in topics_to_delete(&node.view().engine, &patterns) {
         node.kafka.delete(&topic).await.map_err(|error| failed(&error))?;
         let Some(registry) = node.registry_of(caller)? else { continue };
         let delete = move || Ok(parts.iter().try_for_each(|part| registry.delete_subject(&subject(&topic, *part), false)));

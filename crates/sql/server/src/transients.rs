@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, MutexGuard};
 
-use ottla_service::shares::Holder;
+use ottla_service::shares::ClientKey;
 use ottla_sql::TransientQuery;
 use ottla_wire::common::random::Random;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::config::PUSH_LIMIT;
-use crate::refusal::{Refusal, Result, TOO_MANY_PUSH_QUERIES};
+use crate::api_error::{ApiError, Result, TOO_MANY_PUSH_QUERIES};
 
 pub(crate) struct Transient {
     pub(crate) id: String,
     pub(crate) text: String,
-    pub(crate) owner: Holder,
+    pub(crate) owner: ClientKey,
     /// The sequence number in order of admission.
     number: u64,
     /// `None` for PRINT.
@@ -44,12 +44,12 @@ impl Transient {
 pub(crate) struct Transients(Arc<Mutex<BTreeMap<String, Arc<Transient>>>>);
 
 /// A guard that keeps a query registered.
-pub(crate) struct Seat {
+pub(crate) struct QuerySlot {
     pub(crate) transient: Arc<Transient>,
     list: Transients,
 }
 
-impl Drop for Seat {
+impl Drop for QuerySlot {
     fn drop(&mut self) {
         self.list.lock().remove(&self.transient.id);
     }
@@ -62,18 +62,18 @@ impl Transients {
 
     /// Registers a query with the id prefix `kind`. One client may use all slots until another
     /// needs one, which evicts its newest query.
-    pub(crate) fn admit(&self, owner: Holder, kind: &str, text: &str, query: Option<TransientQuery>, limit: usize) -> Result<Seat> {
+    pub(crate) fn admit(&self, owner: ClientKey, kind: &str, text: &str, query: Option<TransientQuery>, limit: usize) -> Result<QuerySlot> {
         let mut all = self.lock();
         if all.len() >= limit {
             let full = format!("Maximum number of push queries exceeded: this server runs {limit}");
-            let mut counts = HashMap::<&Holder, usize>::new();
+            let mut counts = HashMap::<&ClientKey, usize>::new();
             all.values().for_each(|it| *counts.entry(&it.owner).or_default() += 1);
             let newest = all.values().max_by_key(|it| (counts[&it.owner], it.number));
             let Some(newest) = newest.filter(|it| counts[&it.owner] > counts.get(&owner).map_or(1, |own| own + 1)).cloned() else {
-                return Err(Refusal::new(TOO_MANY_PUSH_QUERIES, format!("{full}. End one, or raise {PUSH_LIMIT}.")));
+                return Err(ApiError::new(TOO_MANY_PUSH_QUERIES, format!("{full}. End one, or raise {PUSH_LIMIT}.")));
             };
             let message = format!("{full}, most of them yours, and another client needs this one's place. End one, or raise {PUSH_LIMIT}.");
-            newest.end(Err(Refusal::new(TOO_MANY_PUSH_QUERIES, message)));
+            newest.end(Err(ApiError::new(TOO_MANY_PUSH_QUERIES, message)));
             all.remove(&newest.id);
         }
         let number = all.values().map(|it| it.number + 1).max().unwrap_or(0);
@@ -88,7 +88,7 @@ impl Transients {
             is_running: Default::default(),
         });
         all.insert(id, Arc::clone(&transient));
-        Ok(Seat { transient, list: self.clone() })
+        Ok(QuerySlot { transient, list: self.clone() })
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Transient>> {

@@ -6,7 +6,7 @@ use ottla_sql::PersistentQuery;
 use ottla_sql_functions::timestamp_text;
 use ottla_streams::{RunningStreams, StreamsError};
 
-const MOST_READ: usize = 200_000;
+const MAX_SCANNED: usize = 200_000;
 
 /// Describes the open windows in this server's partitions, if the query has windows. It blocks.
 pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Option<String> {
@@ -21,8 +21,8 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
                 time = time.max(entry.timestamp);
                 *closings.entry(entry.key.end.saturating_add(delay)).or_default() += 1;
                 read += 1;
-                if read > MOST_READ {
-                    return Ok(format!("not counted among more than {MOST_READ}"));
+                if read > MAX_SCANNED {
+                    return Ok(format!("not counted among more than {MAX_SCANNED}"));
                 }
             }
             closings.retain(|closing, _| *closing > time);

@@ -79,7 +79,7 @@ pub(crate) fn key_of(value: &Value) -> Vec<u8> {
 }
 
 pub(crate) fn from_key(key: &[u8], ty: &Type) -> Value {
-    Reader(key).value(ty).unwrap_or_default()
+    KeyReader(key).value(ty).unwrap_or_default()
 }
 
 /// Returns whether `ordinal_of` has a number for the values of a type.
@@ -157,9 +157,9 @@ fn append_decimal(number: &BigDecimal, key: &mut Vec<u8>) {
     key.push(END ^ mask);
 }
 
-struct Reader<'a>(&'a [u8]);
+struct KeyReader<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> KeyReader<'a> {
     fn value(&mut self, ty: &Type) -> Option<Value> {
         if self.take()? == [NULL] {
             return Some(Value::Null);

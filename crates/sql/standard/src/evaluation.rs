@@ -73,7 +73,7 @@ impl Frame {
                 }
                 let values = &self.stack[start..];
                 let outcome =
-                    if !function.sees_null && values.iter().any(Value::is_null) { Ok(Value::Null) } else { (function.body)(values) };
+                    if !function.accepts_null && values.iter().any(Value::is_null) { Ok(Value::Null) } else { (function.body)(values) };
                 self.stack.truncate(start);
                 let value = self.settle(outcome)?;
                 self.charge(bytes_of(&value)).map(|()| value)

@@ -73,7 +73,7 @@ impl Expr {
     pub(crate) fn call(function: Function, ty: Type, arguments: Vec<Expr>) -> Expr {
         let constants: Option<Vec<Value>> = arguments.iter().map(|argument| argument.as_constant().cloned()).collect();
         let value = constants.filter(|_| !function.is_volatile).map(|values| {
-            if !function.sees_null && values.iter().any(Value::is_null) { Ok(Value::Null) } else { (function.body)(&values) }
+            if !function.accepts_null && values.iter().any(Value::is_null) { Ok(Value::Null) } else { (function.body)(&values) }
         });
         match value {
             Some(Ok(value)) => Expr::constant(value, ty),

@@ -23,18 +23,18 @@ type Body = dyn Fn(&[Value]) -> Outcome + Send + Sync;
 pub(crate) struct Function {
     pub(crate) name: Arc<str>,
     /// Whether the body runs when an argument is NULL. Otherwise the result is NULL.
-    pub(crate) sees_null: bool,
+    pub(crate) accepts_null: bool,
     pub(crate) is_volatile: bool,
     pub(crate) body: Arc<Body>,
 }
 
 impl Function {
     pub(crate) fn new(name: impl Into<Arc<str>>, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> Function {
-        Function { name: name.into(), sees_null: false, is_volatile: false, body: Arc::new(body) }
+        Function { name: name.into(), accepts_null: false, is_volatile: false, body: Arc::new(body) }
     }
 
-    pub(crate) fn seeing_null(self) -> Function {
-        Function { sees_null: true, ..self }
+    pub(crate) fn accepting_null(self) -> Function {
+        Function { accepts_null: true, ..self }
     }
 
     pub(crate) fn volatile(self) -> Function {

@@ -25,7 +25,7 @@ mod operators;
 mod ordering;
 mod plan;
 mod planned;
-mod refusal;
+mod error;
 mod rewrite;
 mod run;
 mod tables;
@@ -36,7 +36,7 @@ mod types;
 pub use self::limits::Limits;
 pub use self::operators::is_time_text;
 pub use self::planned::{Planned, plan};
-pub use self::refusal::Refusal;
+pub use self::error::PlanError;
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
 pub use self::types::Type;
 

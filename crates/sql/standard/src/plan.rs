@@ -14,7 +14,7 @@ use crate::types::Type;
 pub(crate) type Columns = BTreeSet<ColumnId>;
 
 #[derive(Debug)]
-pub(crate) struct Program {
+pub(crate) struct QueryPlan {
     pub(crate) root: Plan,
     pub(crate) outputs: Vec<ColumnId>,
     /// Each output as it is printed. SQLite would not keep the zeros at the end of a decimal.
@@ -31,13 +31,13 @@ pub(crate) struct Program {
 
 #[derive(Debug)]
 pub(crate) struct Subquery {
-    pub(crate) usage: Usage,
+    pub(crate) usage: SubqueryKind,
     pub(crate) plan: Plan,
     pub(crate) outputs: Vec<ColumnId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Usage {
+pub(crate) enum SubqueryKind {
     Exists,
     Value,
     In,

@@ -6,8 +6,8 @@ use ottla_sql_language::standard::Query;
 
 use crate::bind::{Bound, bind};
 use crate::limits::Limits;
-use crate::plan::Program;
-use crate::refusal::Refusal;
+use crate::plan::QueryPlan;
+use crate::error::PlanError;
 use crate::rewrite::rewrite;
 use crate::run::run;
 use crate::tables::{Host, Scan, Table};
@@ -17,12 +17,12 @@ pub struct Planned {
     pub schema: LogicalSchema,
     /// Whether the query has a `*`, and so would see a column that its tables lack.
     pub has_star: bool,
-    program: Program,
+    program: QueryPlan,
     scans: Vec<Scan>,
 }
 
 /// Checks a query against the tables that it names.
-pub fn plan(query: &Query, tables: &[Table], settings: &Settings) -> Result<Planned, Refusal> {
+pub fn plan(query: &Query, tables: &[Table], settings: &Settings) -> Result<Planned, PlanError> {
     let Bound { mut program, schema, has_star } = bind(query, tables, settings)?;
     let scans = rewrite(&mut program, tables);
     Ok(Planned { schema, has_star, program, scans })

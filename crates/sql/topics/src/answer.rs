@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use ottla_sql_language::SqlError;
 use ottla_sql_language::lexer::tokens;
 use ottla_sql_language::standard::{Query, parse_query};
-use ottla_sql_standard::{Limits, Planned, Refusal, plan};
+use ottla_sql_standard::{Limits, Planned, PlanError, plan};
 
-use crate::attempt::{Attempt, StartAgain};
+use crate::attempt::{Attempt, RestartQuery};
 use crate::mentions::Mentions;
 use crate::naming::tables_of;
-use crate::offer::Offer;
+use crate::inferred::InferredTopic;
 use crate::run::Run;
 use crate::table::Table;
 use crate::worker::Event;
@@ -22,7 +22,7 @@ pub(crate) fn answer(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
         return Err(SqlError::new("Lambdas are not enabled at this time.").at(arrow.place).into());
     }
     let mut tables = tables_of(run, &query.tables(), text)?;
-    tell_of_open_transactions(run, &tables)?;
+    warn_of_open_transactions(run, &tables)?;
     let mentions = Mentions::of(text, query.names().iter().map(|name| name.to_uppercase()).collect());
     let limits = Limits { max_bytes: run.max_bytes(), is_cancelled: run.worker.is_cancelled() };
     // A query with a limit may never get to the records that a check would read.
@@ -31,24 +31,24 @@ pub(crate) fn answer(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
         let planned = plan_widely(run, &query, &mut tables, &mentions)?;
         let mut attempt = Attempt::new(run, &mut tables, &planned, &mentions.interest, &mut checks_ahead)?;
         // Print warnings before the rows, because the user may not wait for the end.
-        let told = mixtures(&attempt, &mentions);
+        let told = mixed_type_warnings(&attempt, &mentions);
         told.iter().try_for_each(|warning| attempt.output.warn(warning.clone()))?;
         let outcome = planned.run(&mut attempt, &limits);
-        if outcome.as_ref().is_err_and(|error| error.is::<StartAgain>()) {
+        if outcome.as_ref().is_err_and(|error| error.is::<RestartQuery>()) {
             continue;
         }
         if let Err(error) = outcome {
             attempt.output.flush()?;
             return Err(error);
         }
-        let mut warnings = [mixtures(&attempt, &mentions), doubts_about_quotients(&attempt, &mentions)].concat();
+        let mut warnings = [mixed_type_warnings(&attempt, &mentions), division_warnings(&attempt, &mentions)].concat();
         warnings.retain(|warning| !told.contains(warning));
         warnings.into_iter().try_for_each(|warning| attempt.output.warn(warning))?;
         return attempt.finish();
     }
 }
 
-fn tell_of_open_transactions(run: &Run<'_>, tables: &[Table]) -> anyhow::Result<()> {
+fn warn_of_open_transactions(run: &Run<'_>, tables: &[Table]) -> anyhow::Result<()> {
     let counts = BTreeMap::from_iter(tables.iter().map(|table| (&table.source().topic, table.snapshot.held_up)));
     for (topic, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
         run.worker.send(Event::Notice(format!("records of {topic} left out because a transaction is still open, at most: {count}")))?;
@@ -63,7 +63,7 @@ fn plan_widely(run: &Run<'_>, query: &Query, tables: &mut [Table], mentions: &Me
         for table in &mut *tables {
             while table.offer().is_some_and(|offer| offer.has_unknown(interest)) && table.search(interest, run)? {}
         }
-        let Refusal { mut error, lacks_name } = match plan_as_guessed(run, query, tables) {
+        let PlanError { mut error, lacks_name } = match plan_as_guessed(run, query, tables) {
             Ok(planned) => return Ok(planned),
             Err(refusal) => refusal,
         };
@@ -80,17 +80,17 @@ fn plan_widely(run: &Run<'_>, query: &Query, tables: &mut [Table], mentions: &Me
     }
 }
 
-fn plan_as_guessed(run: &Run<'_>, query: &Query, tables: &[Table]) -> Result<Planned, Refusal> {
+fn plan_as_guessed(run: &Run<'_>, query: &Query, tables: &[Table]) -> Result<Planned, PlanError> {
     plan(query, &Vec::from_iter(tables.iter().map(|table| table.layout().for_engine())), &run.settings.functions)
 }
 
-fn mixtures(attempt: &Attempt<'_>, mentions: &Mentions) -> Vec<String> {
+fn mixed_type_warnings(attempt: &Attempt<'_>, mentions: &Mentions) -> Vec<String> {
     attempt.tables().iter().filter_map(Table::offer).flat_map(|offer| offer.mixtures(mentions)).collect()
 }
 
 /// Warns about integer division: an unread fraction would make the column DOUBLE.
-fn doubts_about_quotients(attempt: &Attempt<'_>, mentions: &Mentions) -> Vec<String> {
-    let warning = |offer: &Offer| {
+fn division_warnings(attempt: &Attempt<'_>, mentions: &Mentions) -> Vec<String> {
+    let warning = |offer: &InferredTopic| {
         format!(
             "only a part of {} was read, and a column counts as BIGINT if that part has no fraction; \
              a quotient of two BIGINTs is cut to an integer, unless one is cast to DOUBLE",

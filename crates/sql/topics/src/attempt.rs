@@ -6,17 +6,17 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use anyhow::bail;
-use ottla_sql_formats::{Interest, Omissions};
+use ottla_sql_formats::{UsedFields, Omissions};
 use ottla_sql_language::Row;
 use ottla_sql_standard::{Entry, Host, Planned, Scan, TableColumn};
 
 use crate::cluster::{Spans, size_of_spans};
 use crate::coverage::Coverage;
-use crate::decoder::{Decoder, Verdict};
+use crate::decoder::{Decoder, DecodeOutcome};
 use crate::layout::Layout;
-use crate::offer::SMALL_TOPIC;
+use crate::inferred::SMALL_TOPIC;
 use crate::output::Output;
-use crate::reading::Reading;
+use crate::reading::MergeReader;
 use crate::run::Run;
 use crate::table::{Table, Until};
 
@@ -26,15 +26,15 @@ const MAX_CHECKED_BYTES: usize = 256 << 20;
 
 /// Ends an attempt, because the columns have changed or must be checked.
 #[derive(Debug)]
-pub(crate) struct StartAgain;
+pub(crate) struct RestartQuery;
 
-impl fmt::Display for StartAgain {
+impl fmt::Display for RestartQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the query must start again")
     }
 }
 
-impl std::error::Error for StartAgain {}
+impl std::error::Error for RestartQuery {}
 
 /// A scan of the plan, with its offsets.
 struct Task {
@@ -51,7 +51,7 @@ impl Task {
     }
 }
 
-struct Watch {
+struct TableState {
     layout: Layout,
     omissions: Omissions,
     /// Set while the result would show a member that a schema lacks.
@@ -59,10 +59,10 @@ struct Watch {
     has_warned_of_member: bool,
 }
 
-struct Scanning<'a> {
+struct ActiveScan<'a> {
     task: usize,
     table: usize,
-    reading: Reading<'a>,
+    reading: MergeReader<'a>,
     decoder: Decoder,
     times: RangeInclusive<i64>,
     has_guessed_schemas: bool,
@@ -73,10 +73,10 @@ struct Scanning<'a> {
 pub(crate) struct Attempt<'a> {
     run: &'a Run<'a>,
     tables: &'a mut [Table],
-    watches: Vec<Watch>,
-    interest: Interest,
+    watches: Vec<TableState>,
+    interest: UsedFields,
     tasks: Vec<Task>,
-    scanning: Option<Scanning<'a>>,
+    scanning: Option<ActiveScan<'a>>,
     /// Whether to verify the inferred schemas before showing rows. Done at most once.
     checks_ahead: &'a mut bool,
     pub(crate) output: Output<'a>,
@@ -87,11 +87,11 @@ impl<'a> Attempt<'a> {
         run: &'a Run<'a>,
         tables: &'a mut [Table],
         planned: &Planned,
-        interest: &Interest,
+        interest: &UsedFields,
         checks_ahead: &'a mut bool,
     ) -> anyhow::Result<Attempt<'a>> {
         let shows_whole = planned.has_star || planned.schema.columns.iter().any(|column| column.sql_type.depth() > 1);
-        let watch = |table: &Table| Watch {
+        let watch = |table: &Table| TableState {
             layout: table.layout(),
             omissions: Omissions::default(),
             coverage: table.offer().filter(|_| shows_whole).map(|offer| Coverage::of_schemas(&offer.source)),
@@ -101,7 +101,7 @@ impl<'a> Attempt<'a> {
             run,
             watches: tables.iter().map(watch).collect(),
             tables,
-            interest: Interest { has_star: planned.has_star || interest.has_star, ..interest.clone() },
+            interest: UsedFields { has_star: planned.has_star || interest.has_star, ..interest.clone() },
             tasks: Vec::new(),
             scanning: None,
             checks_ahead,
@@ -142,7 +142,7 @@ impl<'a> Attempt<'a> {
 
     /// Shows the held rows, or first widens the columns to the records that are yet to come.
     fn release(&mut self) -> anyhow::Result<()> {
-        let open: Vec<&Task> = self.tasks.iter().filter(|task| !task.is_done && self.tables[task.scan.table].is_in_doubt()).collect();
+        let open: Vec<&Task> = self.tasks.iter().filter(|task| !task.is_done && self.tables[task.scan.table].may_change()).collect();
         let size = open.iter().map(|task| size_of_spans(&task.spans)).fold(0, u64::saturating_add);
         if !std::mem::take(self.checks_ahead) || open.is_empty() || size > MAX_CHECKED_RECORDS {
             return self.output.release(self.tables);
@@ -151,40 +151,40 @@ impl<'a> Attempt<'a> {
             let mut reading = self.run.read(&task.spans, false)?;
             self.tables[task.scan.table].look(&mut reading, &task.columns, &self.interest, Until::Bytes(MAX_CHECKED_BYTES), self.run)?;
         }
-        Err(StartAgain.into())
+        Err(RestartQuery.into())
     }
 
     /// Handles a record that is not a plain row or has a schema. Returns its entry, if any.
-    fn examine(&mut self, verdict: Verdict) -> anyhow::Result<Option<Entry>> {
-        let Some(Scanning { task, table, reading, decoder, has_guessed_schemas, .. }) = &mut self.scanning else { return Ok(None) };
-        let (record, mut news, output) = (reading.current(), decoder.take_news(), &mut self.output);
+    fn examine(&mut self, verdict: DecodeOutcome) -> anyhow::Result<Option<Entry>> {
+        let Some(ActiveScan { task, table, reading, decoder, has_guessed_schemas, .. }) = &mut self.scanning else { return Ok(None) };
+        let (record, mut unknown, output) = (reading.current(), decoder.take_unknown_data(), &mut self.output);
         let (watch, table, run) = (&mut self.watches[*table], &mut self.tables[*table], self.run);
-        let is_told = watch.has_warned_of_member && news.member.is_some() && !matches!(verdict, Verdict::Unreadable(_));
-        let is_wider = !is_told && table.widen(news.parts, &record, run);
+        let is_told = watch.has_warned_of_member && unknown.member.is_some() && !matches!(verdict, DecodeOutcome::Unreadable(_));
+        let is_wider = !is_told && table.widen(unknown.parts, &record, run);
         if is_wider && output.is_held() {
             // Scale the look-ahead with the wasted work, to keep restarts few.
             let until = Until::Records(reading.count.saturating_mul(4).max(SMALL_TOPIC));
             table.look(reading, &self.tasks[*task].columns, &self.interest, until, run)?;
-            return Err(StartAgain.into());
+            return Err(RestartQuery.into());
         }
         if *has_guessed_schemas {
             watch.layout.omitted(&mut watch.omissions, &record, run).into_iter().try_for_each(|warning| output.warn(warning))?;
             let coverage = watch.coverage.as_ref().filter(|_| !watch.has_warned_of_member);
-            news.member = news.member.or_else(|| coverage?.missed(&record));
+            unknown.member = unknown.member.or_else(|| coverage?.missed(&record));
         }
-        if let Some(member) = news.member.filter(|_| !watch.has_warned_of_member) {
+        if let Some(member) = unknown.member.filter(|_| !watch.has_warned_of_member) {
             watch.has_warned_of_member = true;
             output.warn_of_member(&record, &member)?;
         }
         match verdict {
-            Verdict::Row => return Ok(Some(Entry::Row)),
-            Verdict::Tombstone => return Ok(Some(Entry::Tombstone)),
-            Verdict::Unreadable(message) if run.settings.stops_at_unreadable => bail!("cannot read {}: {message}", record.place()),
-            Verdict::Timeless(cause) if run.settings.stops_without_time => bail!("{} has no time: {cause}", record.place()),
+            DecodeOutcome::Row => return Ok(Some(Entry::Row)),
+            DecodeOutcome::Tombstone => return Ok(Some(Entry::Tombstone)),
+            DecodeOutcome::Unreadable(message) if run.settings.stops_at_unreadable => bail!("cannot read {}: {message}", record.place()),
+            DecodeOutcome::BadTimestamp(cause) if run.settings.stops_without_time => bail!("{} has no time: {cause}", record.place()),
             _ if !output.is_first_skip(table, &record) => {}
-            Verdict::Empty => output.count_empty(),
-            Verdict::Timeless(cause) => output.fail(Some(&record), &format!("Failed to extract timestamp from row: {cause}"))?,
-            Verdict::Unreadable(message) => output.skip_unreadable(&record, &message, is_wider.then_some(table))?,
+            DecodeOutcome::Empty => output.count_empty(),
+            DecodeOutcome::BadTimestamp(cause) => output.fail(Some(&record), &format!("Failed to extract timestamp from row: {cause}"))?,
+            DecodeOutcome::Unreadable(message) => output.skip_unreadable(&record, &message, is_wider.then_some(table))?,
         }
         Ok(None)
     }
@@ -216,7 +216,7 @@ impl Host for Attempt<'_> {
         let task = self.task_of(scan)?;
         let layout = &self.watches[scan.table].layout;
         let decoder = Decoder::new(layout, &scan.columns, &self.interest, self.run)?;
-        self.scanning = Some(Scanning {
+        self.scanning = Some(ActiveScan {
             task,
             table: scan.table,
             reading: self.run.read(&self.tasks[task].spans, decoder.needs_headers())?,
@@ -242,7 +242,7 @@ impl Host for Attempt<'_> {
                 continue;
             }
             let entry = match scanning.decoder.read(&record, row)? {
-                Verdict::Row if !scanning.decoder.has_news() && !scanning.has_guessed_schemas => Some(Entry::Row),
+                DecodeOutcome::Row if !scanning.decoder.has_unknown_data() && !scanning.has_guessed_schemas => Some(Entry::Row),
                 verdict => self.examine(verdict)?,
             };
             if entry.is_some() {

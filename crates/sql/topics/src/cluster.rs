@@ -12,7 +12,7 @@ use crate::confinement::Confinement;
 
 pub(crate) const POLL: Duration = Duration::from_millis(100);
 /// The timeout of a check for new partitions, which delays records.
-const LOOK: Duration = Duration::from_secs(1);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) type Spans = BTreeMap<TopicPartition, Range<i64>>;
 
@@ -91,7 +91,7 @@ impl Cluster {
         let mut topics: Vec<String> = spans.keys().map(|partition| partition.topic.to_string()).collect();
         topics.dedup();
         // Ignore a timeout; the next check retries.
-        let Ok(described) = tokio::time::timeout(LOOK, self.admin.describe_topics(&topics)).await else { return Ok(()) };
+        let Ok(described) = tokio::time::timeout(METADATA_TIMEOUT, self.admin.describe_topics(&topics)).await else { return Ok(()) };
         let mut starts = Vec::new();
         for (topic, description) in described {
             let count = description.map_or(0, |description| description.partitions.len());

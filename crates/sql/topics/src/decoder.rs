@@ -7,7 +7,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use ottla_sql::{Source, SourceReader, header_column};
-use ottla_sql_formats::{Fault, Format, FormatSpec, Guess, Interest, Projection, RecordError, is_blank};
+use ottla_sql_formats::{Fault, Format, FormatSpec, Guess, UsedFields, Projection, RecordError, is_blank};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Column, Name, Namespace, Row, SqlType, Value};
 use ottla_sql_standard::is_time_text;
@@ -16,26 +16,26 @@ use crate::layout::Layout;
 use crate::reading::Record;
 use crate::run::Run;
 
-pub(crate) enum Verdict {
+pub(crate) enum DecodeOutcome {
     Row,
     Tombstone,
     /// A stream's record has no value, or a table's no key.
     Empty,
     /// The TIMESTAMP column is invalid, for this reason.
-    Timeless(String),
+    BadTimestamp(String),
     Unreadable(String),
 }
 
 /// Data in a record that the inferred schema does not cover.
 #[derive(Default)]
-pub(crate) struct News {
+pub(crate) struct UnknownData {
     /// Whether it is in the key, and in the value.
     pub(crate) parts: [bool; 2],
     /// A member that the columns leave out.
     pub(crate) member: Option<String>,
 }
 
-enum Pick {
+enum ColumnOrigin {
     Key(usize),
     Value(usize),
     Header(Option<Name>),
@@ -60,10 +60,10 @@ pub(crate) struct Decoder {
     reader: SourceReader,
     /// The readers and the columns of the key and of the value.
     parts: [(PartReader, Row); 2],
-    picks: Vec<Pick>,
+    picks: Vec<ColumnOrigin>,
     is_table: bool,
     blanks: Blanks,
-    news: News,
+    unknown_data: UnknownData,
 }
 
 /// Which blank values a stream skips.
@@ -99,15 +99,15 @@ impl Blanks {
 
 impl Decoder {
     /// `columns` are positions in [`Layout::for_engine`].
-    pub(crate) fn new(layout: &Layout, columns: &[usize], interest: &Interest, run: &Run<'_>) -> anyhow::Result<Decoder> {
+    pub(crate) fn new(layout: &Layout, columns: &[usize], interest: &UsedFields, run: &Run<'_>) -> anyhow::Result<Decoder> {
         let mut source = Source::clone(&layout.source);
         let key_count = source.schema.key().count() + if source.window.is_some() { 2 } else { 0 };
         let mut picks = picks_of(&source, key_count, columns);
         let (mut used_keys, mut used_values) = (vec![false; key_count], vec![false; source.schema.value().count()]);
         for pick in &picks {
             match pick {
-                Pick::Key(place) => used_keys[*place] = true,
-                Pick::Value(place) => used_values[*place] = true,
+                ColumnOrigin::Key(place) => used_keys[*place] = true,
+                ColumnOrigin::Value(place) => used_values[*place] = true,
                 _ => {}
             }
         }
@@ -140,31 +140,31 @@ impl Decoder {
             reader: run.engine.reader(&Arc::new(source), &used_values, run.properties)?,
             picks,
             blanks: Blanks::of(layout),
-            news: News::default(),
+            unknown_data: UnknownData::default(),
         })
     }
 
     pub(crate) fn needs_headers(&self) -> bool {
-        self.picks.iter().any(|pick| matches!(pick, Pick::Header(_)))
+        self.picks.iter().any(|pick| matches!(pick, ColumnOrigin::Header(_)))
     }
 
-    pub(crate) fn has_news(&self) -> bool {
-        self.news.parts[0] | self.news.parts[1]
+    pub(crate) fn has_unknown_data(&self) -> bool {
+        self.unknown_data.parts[0] | self.unknown_data.parts[1]
     }
 
-    pub(crate) fn take_news(&mut self) -> News {
-        take(&mut self.news)
+    pub(crate) fn take_unknown_data(&mut self) -> UnknownData {
+        take(&mut self.unknown_data)
     }
 
     /// Decodes a row or tombstone into `row`. Fails only on errors that affect every record.
-    pub(crate) fn read(&mut self, record: &Record<'_>, row: &mut Row) -> anyhow::Result<Verdict> {
+    pub(crate) fn read(&mut self, record: &Record<'_>, row: &mut Row) -> anyhow::Result<DecodeOutcome> {
         let value = record.value.filter(|value| !self.blanks.contain(value));
         let needed = if self.is_table { record.key } else { value };
         if needed.is_none() {
-            return Ok(Verdict::Empty);
+            return Ok(DecodeOutcome::Empty);
         }
         match self.read_part(0, record.key).and(self.read_part(1, value)) {
-            Err(error) if error.is_skippable() => return Ok(Verdict::Unreadable(error.message)),
+            Err(error) if error.is_skippable() => return Ok(DecodeOutcome::Unreadable(error.message)),
             outcome => outcome?,
         }
         let [(_, keys), (_, values)] = &mut self.parts;
@@ -173,21 +173,21 @@ impl Decoder {
             Some(Ok(time)) => time,
             // A tombstone must delete its row, and has no other time.
             Some(Err(_)) if value.is_none() => record.timestamp.max(0),
-            Some(Err(cause)) => return Ok(Verdict::Timeless(cause)),
+            Some(Err(cause)) => return Ok(DecodeOutcome::BadTimestamp(cause)),
         };
         row.clear();
         for pick in &self.picks {
             row.push(match pick {
-                Pick::Key(place) => keys.get_mut(*place).map(take).unwrap_or_default(),
-                Pick::Value(place) => values.get_mut(*place).map(take).unwrap_or_default(),
-                Pick::Header(key) => header_column(key.as_deref(), record.headers),
-                Pick::Time => Value::BigInt(time),
-                Pick::Partition => Value::Integer(record.partition),
-                Pick::Offset => Value::BigInt(record.offset),
-                Pick::Again(place) => row[*place].clone(),
+                ColumnOrigin::Key(place) => keys.get_mut(*place).map(take).unwrap_or_default(),
+                ColumnOrigin::Value(place) => values.get_mut(*place).map(take).unwrap_or_default(),
+                ColumnOrigin::Header(key) => header_column(key.as_deref(), record.headers),
+                ColumnOrigin::Time => Value::BigInt(time),
+                ColumnOrigin::Partition => Value::Integer(record.partition),
+                ColumnOrigin::Offset => Value::BigInt(record.offset),
+                ColumnOrigin::Again(place) => row[*place].clone(),
             });
         }
-        Ok(if value.is_some() { Verdict::Row } else { Verdict::Tombstone })
+        Ok(if value.is_some() { DecodeOutcome::Row } else { DecodeOutcome::Tombstone })
     }
 
     /// Reads the key if `index` is 0, and else the value.
@@ -202,8 +202,8 @@ impl Decoder {
                 return Ok(());
             }
             (PartReader::Absent, _) => {
-                self.news.parts[index] = true;
-                self.news.member = Some("ROWKEY".to_owned());
+                self.unknown_data.parts[index] = true;
+                self.unknown_data.member = Some("ROWKEY".to_owned());
                 return Ok(());
             }
             (PartReader::Declared, Some(bytes)) => return decode(bytes).map(|row| *columns = row.unwrap_or_default()),
@@ -214,32 +214,32 @@ impl Decoder {
             (PartReader::Json(projection), Some(bytes)) => match projection.read(bytes, columns) {
                 Ok(surprise) if surprise.is_none() => return Ok(()),
                 Ok(surprise) => {
-                    self.news.parts[index] = true;
-                    self.news.member = self.news.member.take().or(surprise.member);
+                    self.unknown_data.parts[index] = true;
+                    self.unknown_data.member = self.unknown_data.member.take().or(surprise.member);
                     surprise.misfit.map_or(Ok(()), |misfit| Err(unfit(misfit)))
                 }
                 Err(error) => Err(error),
             },
         };
-        self.news.parts[index] |= outcome.is_err();
+        self.unknown_data.parts[index] |= outcome.is_err();
         outcome
     }
 }
 
-fn picks_of(source: &Source, key_count: usize, columns: &[usize]) -> Vec<Pick> {
+fn picks_of(source: &Source, key_count: usize, columns: &[usize]) -> Vec<ColumnOrigin> {
     let value_count = source.schema.value().count();
     let headers: Vec<&Column> = source.schema.headers().collect();
     let pick = |(position, &column): (usize, &usize)| {
         if let Some(earlier) = columns[..position].iter().position(|other| *other == column) {
-            return Pick::Again(earlier);
+            return ColumnOrigin::Again(earlier);
         }
-        let Some(place) = column.checked_sub(key_count) else { return Pick::Key(column) };
-        let Some(place) = place.checked_sub(value_count) else { return Pick::Value(place) };
+        let Some(place) = column.checked_sub(key_count) else { return ColumnOrigin::Key(column) };
+        let Some(place) = place.checked_sub(value_count) else { return ColumnOrigin::Value(place) };
         match headers.get(place).map(|header| &header.namespace) {
-            Some(Namespace::Headers(key)) => Pick::Header(key.clone()),
-            _ if place == headers.len() => Pick::Time,
-            _ if place == headers.len() + 1 => Pick::Partition,
-            _ => Pick::Offset,
+            Some(Namespace::Headers(key)) => ColumnOrigin::Header(key.clone()),
+            _ if place == headers.len() => ColumnOrigin::Time,
+            _ if place == headers.len() + 1 => ColumnOrigin::Partition,
+            _ => ColumnOrigin::Offset,
         }
     };
     columns.iter().enumerate().map(pick).collect()
@@ -247,13 +247,13 @@ fn picks_of(source: &Source, key_count: usize, columns: &[usize]) -> Vec<Pick> {
 
 /// Takes the unused columns out of a value with a schema, so that their types may differ among its
 /// versions. A column stays if a used one would otherwise take its field.
-fn drop_unused(source: &mut Source, used: &mut Vec<bool>, picks: &mut [Pick]) {
+fn drop_unused(source: &mut Source, used: &mut Vec<bool>, picks: &mut [ColumnOrigin]) {
     let values: Vec<Column> = source.schema.value().cloned().collect();
     let names: Vec<String> =
         values.iter().zip(&*used).filter(|(_, is_used)| **is_used).map(|(column, _)| column.name.to_uppercase()).collect();
     let kept: Vec<usize> = (0..values.len()).filter(|place| names.contains(&values[*place].name.to_uppercase())).collect();
     for pick in picks {
-        if let Pick::Value(place) = pick {
+        if let ColumnOrigin::Value(place) = pick {
             *place = kept.partition_point(|other| other < place);
         }
     }

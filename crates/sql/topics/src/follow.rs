@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use ottla_client::ConsumerRecord;
 use ottla_sql::{FinalRows, Incident, IncidentKind, MemoryTopics, OutputRow, ProcessingLog, TransientQuery};
-use ottla_sql_formats::{Interest, Omissions};
+use ottla_sql_formats::{UsedFields, Omissions};
 use ottla_sql_language::SqlError;
 use ottla_sql_language::ast::{Emit, Identifier, Interval, Query, SelectItem, SourceKind, Statement, TimeUnit, Within};
 use ottla_sql_language::standard::parse_query;
 use ottla_streams::Batch;
 
-use crate::attempt::StartAgain;
+use crate::attempt::RestartQuery;
 use crate::cluster::Spans;
 use crate::coverage::Coverage;
 use crate::decoder::Blanks;
@@ -43,15 +43,15 @@ pub(crate) fn follow(run: &Run<'_>, text: &str) -> anyhow::Result<bool> {
     for join in query.joins.iter_mut().filter(|join| is_stream(&query.from.source) && is_stream(&join.relation.source)) {
         join.within.get_or_insert(Within { before: ALL_TIME, after: ALL_TIME, grace: None });
     }
-    let interest = Interest { names: names_in(text), ..Interest::default() };
+    let interest = UsedFields { names: names_in(text), ..UsedFields::default() };
     for table in &mut tables {
         while table.offer().is_some_and(|offer| offer.has_unknown(&interest)) && table.search(&interest, run)? {}
     }
     loop {
-        let mut following = Following::new(run, &query, &mut tables)?;
+        let mut following = LiveQuery::new(run, &query, &mut tables)?;
         match following.run() {
             Ok(()) => return following.output.finish(following.tables),
-            Err(error) if error.is::<StartAgain>() => {}
+            Err(error) if error.is::<RestartQuery>() => {}
             Err(error) => return following.output.flush().and(Err(error)),
         }
     }
@@ -74,7 +74,7 @@ fn parse(run: &Run<'_>, text: &str) -> Result<Query, SqlError> {
     }
 }
 
-struct Watch {
+struct TableState {
     layout: Layout,
     blanks: Blanks,
     /// Set while the result would show a member that the columns lack.
@@ -82,10 +82,10 @@ struct Watch {
     omissions: Omissions,
 }
 
-struct Following<'a> {
+struct LiveQuery<'a> {
     run: &'a Run<'a>,
     tables: &'a mut [Table],
-    watches: Vec<Watch>,
+    watches: Vec<TableState>,
     query: TransientQuery,
     task: Batch,
     rows: mpsc::Receiver<OutputRow>,
@@ -97,8 +97,8 @@ struct Following<'a> {
     output: Output<'a>,
 }
 
-impl<'a> Following<'a> {
-    fn new(run: &'a Run<'a>, parsed: &Query, tables: &'a mut [Table]) -> anyhow::Result<Following<'a>> {
+impl<'a> LiveQuery<'a> {
+    fn new(run: &'a Run<'a>, parsed: &Query, tables: &'a mut [Table]) -> anyhow::Result<LiveQuery<'a>> {
         let (mut engine, topics) = (run.engine.clone(), MemoryTopics::default());
         let offers = || tables.iter().filter_map(Table::offer);
         offers().for_each(|offer| engine.declare((*offer.source).clone()));
@@ -110,7 +110,7 @@ impl<'a> Following<'a> {
         })?;
         let shows_whole = parsed.select.iter().any(|item| !matches!(item, SelectItem::Single { .. }))
             || query.schema.columns.iter().any(|column| column.sql_type.depth() > 1);
-        let watch = |table: &Table| Watch {
+        let watch = |table: &Table| TableState {
             layout: table.layout(),
             blanks: Blanks::of(&table.layout()),
             coverage: table.offer().filter(|_| shows_whole).map(|offer| Coverage::of(&offer.source)),
@@ -132,7 +132,7 @@ impl<'a> Following<'a> {
         let mut output = Output::new(run, query.schema.clone(), query.limit.map(u64::from));
         query.warnings.iter().try_for_each(|warning| output.warn(warning.clone()))?;
         let finals = (query.kind == SourceKind::Table).then(FinalRows::default);
-        Ok(Following {
+        Ok(LiveQuery {
             run,
             watches: tables.iter().map(watch).collect(),
             tables,
@@ -215,7 +215,7 @@ impl<'a> Following<'a> {
             }
             let wider = guessed.filter(|index| self.tables[*index].widen([true; 2], record, run));
             if wider.is_some() && output.is_held() {
-                return Err(StartAgain.into());
+                return Err(RestartQuery.into());
             }
             output.skip_unreadable(record, &incident.message, wider.map(|index| &self.tables[index]))?;
         }
@@ -224,7 +224,7 @@ impl<'a> Following<'a> {
         watch.layout.omitted(&mut watch.omissions, record, run).into_iter().try_for_each(|warning| output.warn(warning))?;
         if let Some(member) = watch.coverage.as_ref().and_then(|coverage| coverage.missed(record)) {
             if output.is_held() && self.tables[index].widen([true; 2], record, run) {
-                return Err(StartAgain.into());
+                return Err(RestartQuery.into());
             }
             watch.coverage = None;
             output.warn_of_member(record, &member)?;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use ottla_sql_formats::Interest;
+use ottla_sql_formats::UsedFields;
 use ottla_sql_language::lexer::{KEYWORDS, Token, TokenKind, tokens};
 use ottla_wire::internal::Collect;
 
 pub(crate) struct Mentions {
-    pub(crate) interest: Interest,
+    pub(crate) interest: UsedFields,
     /// The names that stand somewhere outside a cast.
     pub(crate) uncast: BTreeSet<String>,
     pub(crate) divides: bool,
@@ -54,7 +54,7 @@ impl Mentions {
         let has_star = words.iter().any(|word| word.is("NATURAL"));
         let takes_unnamed = has_star || words.windows(3).any(takes_unnamed_columns);
         opened.retain(|name| !takes_unnamed && !whole.contains(name));
-        Mentions { interest: Interest { names, opened, has_star }, uncast, divides: words.iter().any(|word| word.is("/")) }
+        Mentions { interest: UsedFields { names, opened, has_star }, uncast, divides: words.iter().any(|word| word.is("/")) }
     }
 }
 

@@ -6,7 +6,7 @@ use ottla_sql_language::ast::Identifier;
 use ottla_sql_language::{SqlError, SqlResult};
 use ottla_wire::common::suggest::closest;
 
-use crate::offer::Offer;
+use crate::inferred::InferredTopic;
 use crate::run::Run;
 use crate::table::{Columns, Table};
 
@@ -25,7 +25,7 @@ pub(crate) fn tables_of(run: &Run<'_>, names: &[Identifier], text: &str) -> anyh
         };
         let columns = match declared {
             Some(source) => Columns::Declared(Arc::clone(source)),
-            None => Columns::Guessed(Offer::sample(run, name.name.clone(), topic, &snapshot.spans)?.into()),
+            None => Columns::Guessed(InferredTopic::sample(run, name.name.clone(), topic, &snapshot.spans)?.into()),
         };
         tables.push(Table::new(columns, snapshot));
     }

@@ -20,7 +20,7 @@ const HELD_FOR: Duration = Duration::from_secs(1);
 const BATCH_ROWS: usize = 1_000;
 const BATCH_BYTES: usize = 1 << 20;
 /// The number of errors of each kind that are shown. The rest are only counted.
-const SHOWN: u64 = 3;
+const MAX_SHOWN: u64 = 3;
 /// The limit on skipped records that are tracked, so that a second scan does not recount them.
 const MAX_REMEMBERED: usize = 100_000;
 
@@ -135,7 +135,7 @@ impl<'a> Output<'a> {
     pub(crate) fn fail(&mut self, record: Option<&Record<'_>>, message: &str) -> anyhow::Result<()> {
         self.failed += 1;
         match record {
-            _ if self.failed > SHOWN => Ok(()),
+            _ if self.failed > MAX_SHOWN => Ok(()),
             Some(record) => self.warn(format!("{}: {message}", record.place())),
             None => self.warn(message.to_owned()),
         }
@@ -152,7 +152,7 @@ impl<'a> Output<'a> {
     /// Reports a skipped record. `wider` is its table, if the inferred schema was widened for it.
     pub(crate) fn skip_unreadable(&mut self, record: &Record<'_>, message: &str, wider: Option<&Table>) -> anyhow::Result<()> {
         self.unreadable += 1;
-        if self.unreadable > SHOWN {
+        if self.unreadable > MAX_SHOWN {
             return Ok(());
         }
         let advice = wider.and_then(Table::offer).map(|offer| format!("; it fits after: {}", offer.declaration())).unwrap_or_default();
@@ -169,7 +169,7 @@ impl<'a> Output<'a> {
         if *empty > 0 {
             worker.send(Event::Notice(format!("records left out because a stream needs a value, and a table a key: {empty}")))?;
         }
-        if *failed > SHOWN {
+        if *failed > MAX_SHOWN {
             worker.send(Event::Warning(format!("failures in all, each of which gave NULL or left out its row: {failed}")))?;
         }
         if *unreadable > 0 {

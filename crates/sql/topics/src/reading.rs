@@ -84,7 +84,7 @@ struct Slot {
     headers: Vec<RecordHeader>,
 }
 
-struct Lane {
+struct PartitionBuffer {
     partition: TopicPartition,
     topic: Arc<str>,
     span: Range<i64>,
@@ -96,7 +96,7 @@ struct Lane {
     is_paused: bool,
 }
 
-impl Lane {
+impl PartitionBuffer {
     fn is_fetched(&self) -> bool {
         self.position >= self.span.end
     }
@@ -125,12 +125,12 @@ impl Lane {
 }
 
 /// A merged scan of partitions. Only one can be active, because scans share the consumer.
-pub(crate) struct Reading<'a> {
+pub(crate) struct MergeReader<'a> {
     cluster: &'a Cluster,
     worker: &'a Worker,
     keeps_headers: bool,
     /// Sorted by partition.
-    lanes: Vec<Lane>,
+    lanes: Vec<PartitionBuffer>,
     /// Each partition's first timestamp. Empty while an older record may still arrive.
     heads: BinaryHeap<Reverse<(i64, usize)>>,
     /// The current record: its partition buffer, byte position and metadata.
@@ -140,9 +140,9 @@ pub(crate) struct Reading<'a> {
     pub(crate) count: u64,
 }
 
-impl<'a> Reading<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, worker: &'a Worker, spans: &Spans, keeps_headers: bool) -> anyhow::Result<Reading<'a>> {
-        let lane = |(partition, span): (&TopicPartition, &Range<i64>)| Lane {
+impl<'a> MergeReader<'a> {
+    pub(crate) fn new(cluster: &'a Cluster, worker: &'a Worker, spans: &Spans, keeps_headers: bool) -> anyhow::Result<MergeReader<'a>> {
+        let lane = |(partition, span): (&TopicPartition, &Range<i64>)| PartitionBuffer {
             partition: partition.clone(),
             topic: partition.topic.as_str().into(),
             span: span.clone(),
@@ -152,13 +152,13 @@ impl<'a> Reading<'a> {
             position: span.start,
             is_paused: false,
         };
-        let lanes: Vec<Lane> = spans.iter().filter(|(_, span)| !span.is_empty()).map(lane).collect();
+        let lanes: Vec<PartitionBuffer> = spans.iter().filter(|(_, span)| !span.is_empty()).map(lane).collect();
         cluster.assign(lanes.iter().map(|lane| (lane.partition.clone(), lane.span.start)).collect())?;
         let (heads, current) = Default::default();
-        Ok(Reading { cluster, worker, keeps_headers, lanes, heads, current, total: size_of_spans(spans), count: 0 })
+        Ok(MergeReader { cluster, worker, keeps_headers, lanes, heads, current, total: size_of_spans(spans), count: 0 })
     }
 
-    /// Goes to the next record. It returns false if that needs a [`Reading::fetch`].
+    /// Goes to the next record. It returns false if that needs a [`MergeReader::fetch`].
     pub(crate) fn advance(&mut self) -> bool {
         let Some(mut head) = self.heads.peek_mut() else { return false };
         let index = head.0.1;
@@ -181,7 +181,7 @@ impl<'a> Reading<'a> {
         true
     }
 
-    /// Returns the record to which [`Reading::advance`] has gone, until the next fetch.
+    /// Returns the record to which [`MergeReader::advance`] has gone, until the next fetch.
     pub(crate) fn current(&self) -> Record<'_> {
         let (index, start, slot) = &self.current;
         let lane = &self.lanes[*index];
@@ -201,10 +201,10 @@ impl<'a> Reading<'a> {
     pub(crate) fn fetch(&mut self) -> anyhow::Result<bool> {
         let worker = self.worker;
         worker.wait(self.fill())?;
-        let head = |(index, lane): (usize, &Lane)| lane.waiting.front().map(|slot| Reverse((slot.timestamp, index)));
+        let head = |(index, lane): (usize, &PartitionBuffer)| lane.waiting.front().map(|slot| Reverse((slot.timestamp, index)));
         self.heads.clear();
         self.heads.extend(self.lanes.iter().enumerate().filter_map(head));
-        let passed = |lane: &Lane| lane.waiting.front().map_or(lane.span.end, |slot| slot.offset).abs_diff(lane.span.start);
+        let passed = |lane: &PartitionBuffer| lane.waiting.front().map_or(lane.span.end, |slot| slot.offset).abs_diff(lane.span.start);
         worker.set_progress(self.heads.peek().map(|Reverse((_, index))| Progress {
             topic: Arc::clone(&self.lanes[*index].topic),
             read: self.lanes.iter().map(passed).sum(),
@@ -226,7 +226,7 @@ impl<'a> Reading<'a> {
         let (mut idle, limit) = (Duration::ZERO, self.cluster.admin.cluster().call_timeout());
         // A partition with a drained buffer may still be paused.
         self.note_positions().await?;
-        while self.lanes.iter().any(Lane::is_stalled) {
+        while self.lanes.iter().any(PartitionBuffer::is_stalled) {
             let (lanes, keeps_headers, mut index) = (&mut self.lanes, self.keeps_headers, 0);
             let visit = |lent: &LentRecord<'_>| {
                 if lanes[index].partition != *lent.topic_partition {

@@ -8,7 +8,7 @@ use ottla_wire::internal::SharedSort;
 use tokio::sync::Mutex;
 
 use crate::cluster::{Cluster, Spans};
-use crate::reading::Reading;
+use crate::reading::MergeReader;
 use crate::worker::Worker;
 
 /// What all queries of one user have in common.
@@ -17,7 +17,7 @@ pub(crate) struct Shared {
     pub(crate) registry: Option<Arc<dyn SchemaRegistry>>,
     pub(crate) max_bytes: usize,
     /// Serializes queries. A query's thread holds it, and may briefly outlive its future.
-    pub(crate) turn: Arc<Mutex<()>>,
+    pub(crate) query_lock: Arc<Mutex<()>>,
 }
 
 impl Shared {
@@ -52,7 +52,7 @@ impl<'a> Run<'a> {
     }
 
     /// Starts a scan, abandoning the previous one.
-    pub(crate) fn read(&self, spans: &Spans, keeps_headers: bool) -> anyhow::Result<Reading<'a>> {
-        Reading::new(self.cluster(), self.worker, spans, keeps_headers)
+    pub(crate) fn read(&self, spans: &Spans, keeps_headers: bool) -> anyhow::Result<MergeReader<'a>> {
+        MergeReader::new(self.cluster(), self.worker, spans, keeps_headers)
     }
 }

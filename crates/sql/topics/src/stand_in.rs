@@ -17,7 +17,7 @@ const UNDESCRIBED: [&str; 6] =
 const FORMATS_WITH_OPTIONS: [&str; 2] = ["DELIMITED", "PROTOBUF_NOSR"];
 
 /// Topic settings, which do not affect decoding and may be stale.
-const OF_THE_TOPIC: [&str; 4] = ["CLEANUP_POLICY", "PARTITIONS", "REPLICAS", "RETENTION_MS"];
+const TOPIC_SETTINGS: [&str; 4] = ["CLEANUP_POLICY", "PARTITIONS", "REPLICAS", "RETENTION_MS"];
 
 /// Declares each of the `names` that is among the server's `descriptions`. Returns false unless it
 /// is certain that all are then read as the server reads them.
@@ -76,7 +76,7 @@ pub(crate) fn declaration(description: &Json<'_>) -> Option<String> {
     let statement = text(&description["statement"]);
     match parse_statement(&statement, &NoTypes).ok()? {
         Statement::CreateSource(mut create) => {
-            create.properties.0.retain(|property| !OF_THE_TOPIC.contains(&&*property.name));
+            create.properties.0.retain(|property| !TOPIC_SETTINGS.contains(&&*property.name));
             Some(format!("{};", Statement::CreateSource(create).to_string().trim_end_matches(';')))
         }
         Statement::CreateAsSelect(_) => {

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use ottla_sql::Source;
-use ottla_sql_formats::{Interest, Part};
+use ottla_sql_formats::{UsedFields, Part};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_standard::{Scan, TableColumn};
 
 use crate::cluster::{Snapshot, Spans};
 use crate::decoder::Decoder;
 use crate::layout::Layout;
-use crate::offer::Offer;
-use crate::reading::{Reading, Record};
+use crate::inferred::InferredTopic;
+use crate::reading::{MergeReader, Record};
 use crate::run::Run;
 
 /// The maximum number of times that the inferred columns are revised.
@@ -19,7 +19,7 @@ const MAX_GUESSES: usize = 50;
 
 pub(crate) enum Columns {
     Declared(Arc<Source>),
-    Guessed(Box<Offer>),
+    Guessed(Box<InferredTopic>),
 }
 
 pub(crate) struct Table {
@@ -56,7 +56,7 @@ impl Table {
         }
     }
 
-    pub(crate) fn offer(&self) -> Option<&Offer> {
+    pub(crate) fn offer(&self) -> Option<&InferredTopic> {
         if let Columns::Guessed(offer) = &self.columns { Some(offer) } else { None }
     }
 
@@ -65,7 +65,7 @@ impl Table {
     }
 
     /// Returns whether a record outside the sample could change the columns.
-    pub(crate) fn is_in_doubt(&self) -> bool {
+    pub(crate) fn may_change(&self) -> bool {
         self.offer().is_some_and(|offer| !offer.is_whole && !offer.source.value_format.format.uses_registry())
     }
 
@@ -101,9 +101,9 @@ impl Table {
     }
 
     /// Reads the topic until a referenced column changes. Returns whether one did.
-    pub(crate) fn search(&mut self, interest: &Interest, run: &Run<'_>) -> anyhow::Result<bool> {
+    pub(crate) fn search(&mut self, interest: &UsedFields, run: &Run<'_>) -> anyhow::Result<bool> {
         // A registered schema already lists all value columns.
-        if self.is_searched || !self.is_in_doubt() && !interest.names("ROWKEY") {
+        if self.is_searched || !self.may_change() && !interest.names("ROWKEY") {
             return Ok(false);
         }
         let mut reading = run.read(&self.snapshot.spans, false)?;
@@ -116,9 +116,9 @@ impl Table {
     /// Widens the named and `scanned` columns from further records. Returns whether they changed.
     pub(crate) fn look(
         &mut self,
-        reading: &mut Reading<'_>,
+        reading: &mut MergeReader<'_>,
         scanned: &[TableColumn],
-        interest: &Interest,
+        interest: &UsedFields,
         until: Until,
         run: &Run<'_>,
     ) -> anyhow::Result<bool> {
@@ -141,7 +141,7 @@ impl Table {
             while reading.advance() {
                 let record = reading.current();
                 current.read(&record, &mut row)?;
-                let parts = current.take_news().parts;
+                let parts = current.take_unknown_data().parts;
                 learn(offer, [parts[0], parts[1] || takes_all], &record);
                 bytes += record.size();
             }
@@ -161,6 +161,6 @@ impl Table {
     }
 }
 
-fn learn(offer: &mut Offer, parts: [bool; 2], record: &Record<'_>) -> bool {
+fn learn(offer: &mut InferredTopic, parts: [bool; 2], record: &Record<'_>) -> bool {
     (parts[0] && offer.learn(Part::Key, record)) | (parts[1] && offer.learn(Part::Value, record))
 }

@@ -21,7 +21,7 @@ fn a_query_is_ad_hoc_unless_it_emits() {
 }
 
 #[test]
-fn a_link_goes_with_the_words_that_lead_to_it() {
+fn link_is_removed_with_its_lead_in() {
     for (message, expected) in [
         ("No GROUP BY. See https://cnfl.io/queries for more info.\nAdd EMIT CHANGES.", "No GROUP BY.\nAdd EMIT CHANGES."),
         ("Supply one (see https://github.com/confluentinc/ksql/issues/4239). Or cast.", "Supply one. Or cast."),
@@ -34,7 +34,7 @@ fn a_link_goes_with_the_words_that_lead_to_it() {
 }
 
 #[test]
-fn a_struct_is_read_in_parts_only_if_nothing_takes_it_whole() {
+fn struct_fields_are_pruned_unless_it_is_used_whole() {
     let is_opened = |text: &str| Mentions::of(text, names_in(text)).interest.opened.contains("A");
     assert!(is_opened("SELECT a.x, COUNT(*), SUM(a->y * 2) FROM t GROUP BY a.x"));
     for text in [
@@ -66,7 +66,7 @@ fn a_query_that_writes_too_much_is_stopped() {
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let work = async {
-        tokio::time::timeout(std::time::Duration::from_secs(60), run(Box::new(job), Some(4000), &mut crate::topics::Unheard)).await
+        tokio::time::timeout(std::time::Duration::from_secs(60), run(Box::new(job), Some(4000), &mut crate::topics::NullSink)).await
     };
     assert!(runtime.block_on(work).expect("it is stopped").unwrap_err().is::<crate::DiskLimit>());
 }

@@ -16,13 +16,13 @@ use crate::confinement::Confinement;
 use crate::follow::follow;
 use crate::links::without_links;
 use crate::naming::{self, tables_of};
-use crate::offer::Offer;
+use crate::inferred::InferredTopic;
 use crate::run::{Run, Shared};
 use crate::statement::{is_ad_hoc, with_quoted_topics};
 use crate::worker::{self, Sink, Worker};
 
 /// Consumer properties that a session cannot override.
-pub const READING: [(&str, &str); 2] = [("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")];
+pub const FIXED_CONFIG: [(&str, &str); 2] = [("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")];
 
 /// Completes the config of the consumer for [`Topics::new`].
 pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, ConfigError> {
@@ -32,7 +32,7 @@ pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, Con
         // A long poll at the end of a partition would delay the next scan.
         ("fetch.max.wait.ms", "50"),
     ];
-    let config = own.into_iter().chain(READING).fold(builder, |builder, (key, value)| builder.flag(key, value)).build()?;
+    let config = own.into_iter().chain(FIXED_CONFIG).fold(builder, |builder, (key, value)| builder.flag(key, value)).build()?;
     // One waiting partition keeps its whole response in memory, and a sample needs few records of each.
     config.or_default("max.partition.fetch.bytes", "262144")
 }
@@ -71,12 +71,12 @@ impl Topics {
         confinement: Confinement,
     ) -> SqlResult<Topics> {
         let (engine, cluster) = (Engine::new(&Properties::new(), registry.clone())?, Cluster { admin, consumer, confinement });
-        Ok(Topics { shared: Arc::new(Shared { cluster, registry, max_bytes, turn: Arc::default() }), engine })
+        Ok(Topics { shared: Arc::new(Shared { cluster, registry, max_bytes, query_lock: Arc::default() }), engine })
     }
 
     /// Waits until the thread of a cancelled query has ended, and closes the consumer.
     pub async fn close(self) {
-        let _turn = self.shared.turn.lock().await;
+        let _turn = self.shared.query_lock.lock().await;
         // Without a group, it has no commit that could fail.
         let _ = self.shared.cluster.consumer.close(CLOSE_TIMEOUT).await;
     }
@@ -130,9 +130,9 @@ impl Topics {
         let (name, text) = (name.clone(), text.to_owned());
         let describe = move |run: &Run<'_>| {
             let table = tables_of(run, &[name], &text)?.remove(0);
-            Ok(Description { source: Arc::clone(table.source()), hint: table.offer().and_then(Offer::hint) })
+            Ok(Description { source: Arc::clone(table.source()), hint: table.offer().and_then(InferredTopic::hint) })
         };
-        self.run(&Properties::new(), None, describe, &mut Unheard).await
+        self.run(&Properties::new(), None, describe, &mut NullSink).await
     }
 
     /// Answers a query, and returns false if the result lacks records that could not be read. An
@@ -152,11 +152,11 @@ impl Topics {
     ) -> anyhow::Result<T> {
         let (shared, engine, properties) = (Arc::clone(&self.shared), self.engine.clone(), properties.clone());
         let settings = engine.ad_hoc_settings(&properties)?;
-        let turn = Arc::clone(&shared.turn).lock_owned().await;
+        let query_lock = Arc::clone(&shared.query_lock).lock_owned().await;
         let job = move |worker: &Worker| {
             let outcome = work(&Run { shared: &shared, worker, engine: &engine, properties: &properties, settings, row_limit });
             shared.cluster.rest();
-            drop(turn);
+            drop(query_lock);
             outcome
         };
         worker::run(Box::new(job), self.shared.cluster.confinement.max_written_bytes, sink).await.map_err(|mut error| {
@@ -170,13 +170,13 @@ impl Topics {
 
 /// A server needs to move these futures between its threads.
 #[expect(dead_code, reason = "the compiler checks it")]
-fn futures_are_send<'a>(topics: &'a Topics, request: Request<'a>, name: &'a Identifier, sink: &'a mut Unheard) -> impl Send + 'a {
+fn futures_are_send<'a>(topics: &'a Topics, request: Request<'a>, name: &'a Identifier, sink: &'a mut NullSink) -> impl Send + 'a {
     (topics.answer(request, sink), topics.describe(name, ""), topics.names())
 }
 
-pub(crate) struct Unheard;
+pub(crate) struct NullSink;
 
-impl Sink for Unheard {
+impl Sink for NullSink {
     fn begin(&mut self, _: &LogicalSchema) -> anyhow::Result<()> {
         Ok(())
     }

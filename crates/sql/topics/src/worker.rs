@@ -119,9 +119,9 @@ impl Worker {
     }
 }
 
-struct Leash(Arc<Shared>);
+struct CancelGuard(Arc<Shared>);
 
-impl Drop for Leash {
+impl Drop for CancelGuard {
     fn drop(&mut self) {
         self.0.is_cancelled.store(true, Ordering::Relaxed);
         if let Some(waker) = self.0.waker.lock().take() {
@@ -134,8 +134,8 @@ pub(crate) type Job<T> = Box<dyn FnOnce(&Worker) -> anyhow::Result<T> + Send>;
 
 pub(crate) async fn run<T: Send + 'static>(job: Job<T>, max_written_bytes: Option<u64>, sink: &mut impl Sink) -> anyhow::Result<T> {
     let ((events, mut received), (finished, outcome)) = (mpsc::channel(2), oneshot::channel());
-    let leash = Leash(Arc::default());
-    let worker = Worker { runtime: Handle::current(), shared: Arc::clone(&leash.0), events };
+    let cancel_guard = CancelGuard(Arc::default());
+    let worker = Worker { runtime: Handle::current(), shared: Arc::clone(&cancel_guard.0), events };
     let thread = std::thread::Builder::new().name("sql-query".to_owned()).stack_size(STACK_BYTES);
     let work = move || {
         if let Some(writes) = max_written_bytes.and_then(|_| Writes::of_this_thread()) {
@@ -150,11 +150,11 @@ pub(crate) async fn run<T: Send + 'static>(job: Job<T>, max_written_bytes: Optio
         tokio::select! {
             biased;
             _ = ticks.tick() => {
-                let written = leash.0.writes.get().and_then(Writes::bytes).unwrap_or(0);
+                let written = cancel_guard.0.writes.get().and_then(Writes::bytes).unwrap_or(0);
                 if let Some(most) = max_written_bytes.filter(|most| written > *most) {
                     return Err(DiskLimit(most).into());
                 }
-                let progress = leash.0.progress.lock().clone();
+                let progress = cancel_guard.0.progress.lock().clone();
                 sink.progress(progress.as_ref());
             }
             event = received.recv() => match event {

@@ -21,17 +21,17 @@ pub(crate) struct Case {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Kind {
+enum OutputKind {
     Stream,
     Table,
     Windows,
     Global,
 }
 
-use Kind::{Global, Stream, Table, Windows};
+use OutputKind::{Global, Stream, Table, Windows};
 
 /// Each operator with its inputs and its result.
-const OPERATORS: &[(&str, &[Kind], Kind)] = &[
+const OPERATORS: &[(&str, &[OutputKind], OutputKind)] = &[
     ("filter", &[Stream], Stream),
     ("map", &[Stream], Stream),
     ("flat_map", &[Stream], Stream),
@@ -96,7 +96,7 @@ pub(crate) fn generate(seed: u64) -> Case {
 }
 
 fn draw_operators(random: &mut Random, versioned: bool) -> Vec<Operator> {
-    let mut drawn: Vec<(Operator, Kind)> = Vec::new();
+    let mut drawn: Vec<(Operator, OutputKind)> = Vec::new();
     let draw = |random: &mut Random, name: &str, inputs| {
         let [size, step, grace] = [1 + random.below(12), random.below(12), random.below(3) * random.below(6)];
         Operator { name: name.to_owned(), inputs, variant: random.below(3), flag: random.one_in(2), size, step, grace }

@@ -346,7 +346,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_change_comes_back(new in prop::option::of(prop::collection::vec(any::<u8>(), 0..200)), old: Option<Vec<u8>>) {
+        fn change_round_trips(new in prop::option::of(prop::collection::vec(any::<u8>(), 0..200)), old: Option<Vec<u8>>) {
             let mut bytes = Vec::new();
             if join_change(new.clone(), old.clone(), &mut bytes).is_ok() {
                 prop_assert_eq!(split_change(&bytes).unwrap(), [new.as_deref(), old.as_deref()]);

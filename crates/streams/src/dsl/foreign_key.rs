@@ -9,7 +9,7 @@ use super::outlet::{Outlet, Repartition, Sink};
 use super::rows::require;
 use super::stream::{Stream, unreadable};
 use super::table::{Change, Demand, LATEST, Lookup, Table, present};
-use crate::buffer::Span;
+use crate::buffer::KeyRange;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::StoreKind;
@@ -185,7 +185,7 @@ fn subscribers_of(key: &[u8]) -> Vec<u8> {
     prefix
 }
 
-fn answer_all(cx: &mut Cx, store: usize, answers: Sink, span: Span, row: Option<Vec<u8>>) -> Flow {
+fn answer_all(cx: &mut Cx, store: usize, answers: Sink, span: KeyRange, row: Option<Vec<u8>>) -> Flow {
     let (page, rest) = stores::burst(cx, store, span)?;
     for (_, stored) in page {
         Subscription::parse(unstamped(&stored)?.1)?.answer(cx, &answers, row.as_deref());

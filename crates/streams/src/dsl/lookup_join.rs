@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::rows::Rows;
+use super::rows::TypedStore;
 use super::stream::Stream;
 use super::table::Table;
 use crate::codec::Data;
@@ -14,7 +14,7 @@ use crate::topology::Topology;
 /// repartitioning. It is loaded before tasks start, and is not time-synchronized with them.
 #[doc(alias = "GlobalKTable")]
 #[derive(Clone)]
-pub struct GlobalTable<K, V>(Arc<Rows<K, V>>);
+pub struct GlobalTable<K, V>(Arc<TypedStore<K, V>>);
 
 impl Topology {
     /// Reads all partitions of a topic into a store.

@@ -8,7 +8,7 @@ use crate::context::{Cx, Flow};
 use crate::description::TopicDescription;
 use crate::error::Stage;
 use crate::format::{Format, Shape};
-use crate::record::{Address, Destination, Placement, Route};
+use crate::record::{OutputAddress, Destination, Placement, Route};
 use crate::topology::Builder;
 
 /// The key is `None` if the record has none and `K` cannot hold a null.
@@ -127,7 +127,7 @@ impl Sink {
 
     pub(crate) fn send_bytes(&self, cx: &mut Cx, partition: Option<i32>, key: Option<&[u8]>, value: Option<&[u8]>) {
         let by_key = self.address(Route::default(), cx.partition);
-        let to = Address { placement: partition.map_or(by_key.placement, Placement::Exact), ..by_key };
+        let to = OutputAddress { placement: partition.map_or(by_key.placement, Placement::Exact), ..by_key };
         cx.outputs.push_result(to, (key, value), &cx.record);
     }
 
@@ -139,10 +139,10 @@ impl Sink {
 
     /// `own_partition` is the task's, which gets the records without a key.
     #[inline]
-    fn address<'a>(&self, route: Route<'a>, own_partition: i32) -> Address<'a> {
+    fn address<'a>(&self, route: Route<'a>, own_partition: i32) -> OutputAddress<'a> {
         let shape = route.topic.map_or(self.shape, |(_, shape)| shape);
         let by_key = Placement::ByKey { ignored: shape.size_bytes(), otherwise: own_partition };
-        Address {
+        OutputAddress {
             destination: Destination::Sink(self.index),
             chosen: route.topic.map(|(topic, _)| topic),
             placement: route.number.map_or(by_key, Placement::Number),

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use ottla_wire::protocol::batch::RecordHeader;
 
-use super::rows::Rows;
+use super::rows::TypedStore;
 use super::stream::Stream;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::StoreKind;
 use crate::error::{BoxError, StreamsError};
-use crate::key_range::{Stretch, encoded};
+use crate::key_range::{ScanRange, encoded};
 use crate::layout::TimedKey;
 use crate::plan::Timer;
 use crate::query::inclusive;
@@ -91,7 +91,7 @@ impl<K, V> ProcessorContext<'_, K, V> {
 /// A processor's store of keys and values. Each task has its own part.
 #[derive(Clone)]
 pub struct KeyValueStore<K, V> {
-    rows: Rows<K, V>,
+    rows: TypedStore<K, V>,
     node: usize,
 }
 
@@ -115,7 +115,7 @@ impl Topology {
     fn add_store<K: Data, V: Data>(&self, store: Store<K, V>, kind: StoreKind, least_ms: i64) -> KeyValueStore<K, V> {
         let mut builder = self.builder();
         let node = builder.node(&[]);
-        KeyValueStore { rows: Rows::new(&mut builder, node, store, kind, least_ms), node }
+        KeyValueStore { rows: TypedStore::new(&mut builder, node, store, kind, least_ms), node }
     }
 }
 
@@ -158,7 +158,7 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
         mut visit: impl FnMut(&mut ProcessorContext<'a, A, B>, K, V) -> Result<bool, BoxError>,
     ) -> Result<(), BoxError> {
         let (from, to) = (encoded(keys.start_bound(), |key| self.key(key))?, encoded(keys.end_bound(), |key| self.key(key))?);
-        for Stretch { span, reverse } in self.rows.key.order.stretches(from, to, false) {
+        for ScanRange { span, reverse } in self.rows.key.order.scan_ranges(from, to, false) {
             let mut cursor = Cursor::new(self.rows.store, span, reverse);
             while let Some((key, stored)) = cursor.next(cx.open(self.rows.store)?)? {
                 if let Some((value, _)) = self.rows.read(Some(&stored))?

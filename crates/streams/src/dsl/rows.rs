@@ -15,12 +15,12 @@ use crate::topology::Builder;
 pub(crate) fn resolve<T: Data>(given: Option<Format<T>>, problem: &mut Option<String>, place: &str) -> Format<T> {
     given.or_else(T::format).unwrap_or_else(|| {
         let name = std::any::type_name::<T>();
-        let cure = if name.contains("Windowed<") {
+        let suggested_fix = if name.contains("Windowed<") {
             "use Topic::windowed, Topic::sessions or key_format"
         } else {
             "use key_format or value_format"
         };
-        problem.get_or_insert_with(|| format!("{place} needs a format for {name}; {cure}"));
+        problem.get_or_insert_with(|| format!("{place} needs a format for {name}; {suggested_fix}"));
         Format::new(|_, _, _| Err("no format".into()), |_, _| Err("no format".into()))
     })
 }
@@ -47,21 +47,21 @@ fn has_json_in_random_order(type_name: &str) -> bool {
 }
 
 #[derive(Clone)]
-pub(crate) struct Rows<K, V> {
+pub(crate) struct TypedStore<K, V> {
     pub store: usize,
     pub topic: Arc<str>,
     pub key: Format<K>,
     pub value: Format<V>,
 }
 
-impl<K: Data, V: Data> Rows<K, V> {
-    /// Adds a store. `least_ms` is the retention that its operator needs.
-    pub(crate) fn new(builder: &mut Builder, node: usize, store: Store<K, V>, kind: StoreKind, least_ms: i64) -> Rows<K, V> {
+impl<K: Data, V: Data> TypedStore<K, V> {
+    /// Adds a store. `min_retention_ms` is the retention that its operator needs.
+    pub(crate) fn new(builder: &mut Builder, node: usize, store: Store<K, V>, kind: StoreKind, min_retention_ms: i64) -> TypedStore<K, V> {
         let Store { name, key, value, options } = store;
         let has_windows = matches!(kind, StoreKind::Windows { .. } | StoreKind::Sessions);
-        let retention_ms = options.retention_ms.unwrap_or(least_ms);
-        if retention_ms < least_ms {
-            builder.refuse(format!("the retention of {name} is {retention_ms} ms, but its windows and their grace need {least_ms} ms"));
+        let retention_ms = options.retention_ms.unwrap_or(min_retention_ms);
+        if retention_ms < min_retention_ms {
+            builder.refuse(format!("the retention of {name} is {retention_ms} ms, but its windows and their grace need {min_retention_ms} ms"));
         } else if options.retention_ms.is_some() && !has_windows {
             builder.refuse(format!("{name} has no windows, so it cannot have a retention"));
         } else if options.history_ms.is_some() && kind != StoreKind::Versioned {
@@ -76,15 +76,15 @@ impl<K: Data, V: Data> Rows<K, V> {
         spec.description.cached = !options.uncached && (has_windows || kind == StoreKind::KeyValue);
         let (key, value) = (resolve(key, &mut spec.problem, &place), resolve(value, &mut spec.problem, &place));
         if has_json_in_random_order(std::any::type_name::<K>()) {
-            let cure = "so that equal keys get different bytes; use a BTreeMap or a BTreeSet there";
-            spec.problem.get_or_insert(format!("the keys of {place} have a hash table in AsJson, whose order is random, {cure}"));
+            let suggested_fix = "so that equal keys get different bytes; use a BTreeMap or a BTreeSet there";
+            spec.problem.get_or_insert(format!("the keys of {place} have a hash table in AsJson, whose order is random, {suggested_fix}"));
         }
-        Rows { store: at, topic: spec.description.format_topic.as_str().into(), key, value }
+        TypedStore { store: at, topic: spec.description.format_topic.as_str().into(), key, value }
     }
 
     /// Adds an uncached store for an operator's internal use.
-    pub(crate) fn internal(builder: &mut Builder, node: usize, name: &str, kind: StoreKind, formats: Formats<K, V>) -> Rows<K, V> {
-        Rows::new(builder, node, Store { key: formats.0, value: formats.1, ..Store::named(name).uncached() }, kind, 0)
+    pub(crate) fn internal(builder: &mut Builder, node: usize, name: &str, kind: StoreKind, formats: Formats<K, V>) -> TypedStore<K, V> {
+        TypedStore::new(builder, node, Store { key: formats.0, value: formats.1, ..Store::named(name).uncached() }, kind, 0)
     }
 
     /// The bytes of a key, or `None` for null.

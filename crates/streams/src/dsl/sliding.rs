@@ -5,7 +5,7 @@
 //! of its newest record. Records before the first `size` milliseconds share `[0, size]`.
 
 use super::table::Change;
-use super::window_store::{Arrival, Windows};
+use super::window_store::{InputRecord, Windows};
 use crate::byte_store::Blob;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
@@ -15,7 +15,7 @@ use crate::stores::{self, Cursor};
 /// One record's pass over the windows of its key.
 struct Pass<'a, K, V, A> {
     windows: &'a Windows<K, V, A>,
-    record: &'a Arrival<'a, K, V>,
+    record: &'a InputRecord<'a, K, V>,
     size: i64,
     starts: Vec<i64>,
     /// The newest window that held the record's time before the record came.
@@ -25,7 +25,7 @@ struct Pass<'a, K, V, A> {
 }
 
 impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
-    pub(super) fn add_to_sliding(&self, cx: &mut Cx, record: &Arrival<'_, K, V>, size: i64) -> Flow {
+    pub(super) fn add_to_sliding(&self, cx: &mut Cx, record: &InputRecord<'_, K, V>, size: i64) -> Flow {
         let (store, time) = (self.rows.store, record.timestamp);
         let span = stores::timed_rows(cx, store, record.bytes, time - 2 * size, time.saturating_add(1));
         let pass = Pass { windows: self, record, size, starts: Vec::new(), right: None, previous: None };

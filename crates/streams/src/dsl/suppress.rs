@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::outlet::Outlet;
-use super::rows::Rows;
+use super::rows::TypedStore;
 use super::stream::Stream;
 use super::table::{Change, Demand, Table};
-use crate::buffer::Span;
+use crate::buffer::KeyRange;
 use crate::codec::Data;
 use crate::context::{BURST, Cx, Flow};
 use crate::description::{Register, StoreKind};
 use crate::error::StreamsError;
 use crate::format::Windowed;
 use crate::layout::{INDEX, between, leading_time, malformed, prefixed};
-use crate::plan::Waiting;
+use crate::plan::BufferingHook;
 use crate::stores::{self, Buffered, Cursor, buffered_key};
 use crate::time::millis;
 
@@ -57,7 +57,7 @@ impl Buffer {
 }
 
 struct Suppression<K, V> {
-    rows: Rows<K, V>,
+    rows: TypedStore<K, V>,
     buffer: Buffer,
     time: Register,
     wait_ms: i64,
@@ -157,13 +157,13 @@ impl<K: Data, V: Data> Table<K, V> {
             builder.refuse(format!("{name} cannot suppress a versioned table; materialize it without versions first"));
         }
         let formats = (self.changes.key.clone(), self.value.clone());
-        let rows = Rows::internal(&mut builder, changes.node, &format!("{name}-store"), StoreKind::Suppression, formats);
+        let rows = TypedStore::internal(&mut builder, changes.node, &format!("{name}-store"), StoreKind::Suppression, formats);
         let time = builder.durable(name, "suppression", -1);
         let this = Arc::new(Suppression { rows, buffer, time, wait_ms, early_ms, is_final: end.is_some(), out: changes.out.clone() });
         let (idle, rows, parent) = (this.clone(), this.rows.clone(), self.lookup.clone());
         builder
             .waiting
-            .push((changes.node, Waiting { idle_ms: buffer.idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
+            .push((changes.node, BufferingHook { idle_ms: buffer.idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
         self.changes.out.attach(move |cx, key, change| this.hold(cx, &key, &change, end.map_or(cx.record.timestamp, |end| end(&key))));
         let lookup = move |cx: &mut Cx, key: &K, time| {
             let Some(bytes) = rows.key_bytes(key)? else { return Ok(None) };
@@ -196,7 +196,7 @@ impl<K: Data, V: Data> Table<Windowed<K>, V> {
 
 /// Java's `RocksDBTimeOrderedKeyValueBuffer`. A key is `00 timestamp:8 key sequence:4`.
 struct Sorter<K, V> {
-    rows: Rows<K, V>,
+    rows: TypedStore<K, V>,
     time: Register,
     sequence: Register,
     grace_ms: i64,
@@ -232,10 +232,10 @@ impl<K: Data, V: Data> Sorter<K, V> {
         }
         cx.state.set(oldest, due.saturating_add(1));
         let at = |time: i64| [&[0], &time.to_be_bytes()[..]].concat();
-        self.release_span(cx, Span { from: at(first), to: prefixed(at(due)).to })
+        self.release_span(cx, KeyRange { from: at(first), to: prefixed(at(due)).to })
     }
 
-    fn release_span(self: &Arc<Self>, cx: &mut Cx, span: Span) -> Flow {
+    fn release_span(self: &Arc<Self>, cx: &mut Cx, span: KeyRange) -> Flow {
         let (page, rest) = stores::burst(cx, self.rows.store, span)?;
         for (row, stored) in page {
             let (held, key) = (Buffered::parse(&stored)?, row.get(9..row.len().saturating_sub(4)).ok_or_else(malformed)?);
@@ -263,14 +263,14 @@ impl<K: Data, V: Data> Stream<K, V> {
         let mut builder = self.app.builder();
         let formats = (input.key.clone(), input.value.clone());
         let this = Arc::new(Sorter {
-            rows: Rows::internal(&mut builder, sorted.node, &format!("{name}-Buffer"), StoreKind::KeyValue, formats),
+            rows: TypedStore::internal(&mut builder, sorted.node, &format!("{name}-Buffer"), StoreKind::KeyValue, formats),
             time: builder.durable(name, "order", -1),
             sequence: builder.durable(name, "order sequence", 0),
             grace_ms: millis(grace),
             out: sorted.out.clone(),
         });
         let started = this.clone();
-        builder.waiting.push((sorted.node, Waiting { idle_ms: None, advance: Box::new(move |cx, _| started.release(cx)) }));
+        builder.waiting.push((sorted.node, BufferingHook { idle_ms: None, advance: Box::new(move |cx, _| started.release(cx)) }));
         input.out.attach(move |cx, key, value| this.hold(cx, key, value));
         sorted
     }

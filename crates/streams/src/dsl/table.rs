@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::outlet::Outlet;
-use super::rows::Rows;
+use super::rows::TypedStore;
 use super::stream::Stream;
 use crate::byte_store::Blob;
 use crate::codec::Data;
@@ -69,7 +69,7 @@ pub(super) fn present<V: Data>(value: V) -> Option<V> {
 
 /// A key-value store with the table that it feeds.
 pub(super) struct TableStore<K, V> {
-    pub rows: Rows<K, V>,
+    pub rows: TypedStore<K, V>,
     pub out: Outlet<K, Change<V>>,
     pub sends_old: Flag,
     used: Flag,
@@ -84,7 +84,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
         store.key = store.key.or(changes.key.clone());
         let (key, value) = (store.key.clone(), store.value.clone());
         let (history_ms, keeps_rows) = (store.options.history_ms.unwrap_or(0), store.options.keeps_rows);
-        let rows = Rows::new(&mut builder, changes.node, store, kind, history_ms);
+        let rows = TypedStore::new(&mut builder, changes.node, store, kind, history_ms);
         let used = Flag::new(true);
         let this = Arc::new(TableStore { rows, out: changes.out.clone(), sends_old: Flag::default(), used: used.clone(), keeps_rows });
         let (spec, flushed, looked_up, sends_old) =
@@ -153,7 +153,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
 
 impl<K: Data, V: Clone + 'static> Stream<K, V> {
     /// Materializes a stream that is already partitioned by key.
-    pub(super) fn stored<W: Data>(&self, mut store: Store<K, W>, row: fn(V) -> Option<W>) -> (Table<K, W>, Rows<K, W>) {
+    pub(super) fn stored<W: Data>(&self, mut store: Store<K, W>, row: fn(V) -> Option<W>) -> (Table<K, W>, TypedStore<K, W>) {
         let versioned = store.options.history_ms.is_some();
         let if_needed = std::mem::take(&mut store.options.if_needed) && !versioned;
         let (this, table) = TableStore::new(self.keyed_child(), store, if versioned { StoreKind::Versioned } else { StoreKind::KeyValue });
@@ -207,7 +207,7 @@ impl Topology {
         topic: Topic<K, V>,
         mut store: Store<K, V>,
         global: bool,
-    ) -> (Table<K, V>, Rows<K, V>) {
+    ) -> (Table<K, V>, TypedStore<K, V>) {
         let (name, by_content) = (topic.name().to_owned(), topic.extractor.is_some());
         if topic.is_pattern {
             self.builder().refuse(format!("{name} is a pattern, which only a stream can read; call to_table on that stream"));

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::aggregate::Aggregator;
 use super::outlet::Outlet;
-use super::rows::Rows;
+use super::rows::TypedStore;
 use super::table::{Change, present};
-use crate::buffer::Span;
+use crate::buffer::KeyRange;
 use crate::byte_store::Blob;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
@@ -30,7 +30,7 @@ pub(super) struct Windows<K, V, A> {
     pub kind: Kind,
     /// For sessions it includes the gap.
     pub grace: i64,
-    pub rows: Rows<K, A>,
+    pub rows: TypedStore<K, A>,
     pub aggregator: Aggregator<K, V, A>,
     pub time: Register,
     /// The close time up to which final results have been emitted, or -1.
@@ -41,7 +41,7 @@ pub(super) struct Windows<K, V, A> {
     pub sends_finals: Flag,
 }
 
-pub(super) struct Arrival<'a, K, V> {
+pub(super) struct InputRecord<'a, K, V> {
     pub key: &'a K,
     pub bytes: &'a [u8],
     pub value: &'a V,
@@ -79,7 +79,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
     }
 
     /// Adds the record to `base`, which is the window's own row unless the window is new.
-    pub(super) fn add(&self, cx: &mut Cx, record: &Arrival<'_, K, V>, start: i64, was: Option<Blob>, base: Option<(A, i64)>) -> Flow {
+    pub(super) fn add(&self, cx: &mut Cx, record: &InputRecord<'_, K, V>, start: i64, was: Option<Blob>, base: Option<(A, i64)>) -> Flow {
         let (sum, timestamp) = base.unzip();
         let compat = cx.settings.compat;
         let old =
@@ -90,7 +90,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
     }
 
     /// Returns false if all the record's windows are closed.
-    pub(super) fn add_to_hopping(&self, cx: &mut Cx, record: &Arrival<'_, K, V>, size: i64, advance: i64) -> Flow<bool> {
+    pub(super) fn add_to_hopping(&self, cx: &mut Cx, record: &InputRecord<'_, K, V>, size: i64, advance: i64) -> Flow<bool> {
         let earliest = record.timestamp.max(record.close).saturating_sub(size).saturating_add(advance).max(0);
         let (first, mut taken) = (earliest - earliest % advance, false);
         for start in std::iter::successors(Some(first), |start| start.checked_add(advance)).take_while(|start| *start <= record.timestamp) {
@@ -103,7 +103,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
     }
 
     /// Returns false if the session that the record would be part of is closed.
-    pub(super) fn add_to_session(&self, cx: &mut Cx, record: &Arrival<'_, K, V>, gap: i64, merge: &Merge<K, A>) -> Flow<bool> {
+    pub(super) fn add_to_session(&self, cx: &mut Cx, record: &InputRecord<'_, K, V>, gap: i64, merge: &Merge<K, A>) -> Flow<bool> {
         let (store, time, compat) = (self.rows.store, record.timestamp, cx.settings.compat);
         // A session whose final result was emitted must not be merged into another.
         let first_end = (time - gap).max(if compat { 0 } else { cx.state.register(self.emitted) });
@@ -170,7 +170,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         Ok(stores::expire(cx, self.rows.store)?)
     }
 
-    fn emit_finals(self: &Arc<Self>, cx: &mut Cx, span: Span) -> Flow {
+    fn emit_finals(self: &Arc<Self>, cx: &mut Cx, span: KeyRange) -> Flow {
         let (page, rest) = stores::burst(cx, self.rows.store, span)?;
         for (index, _) in page {
             let row = TimedKey::parse(&index)?;
@@ -190,7 +190,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
 
     /// Recovers stream time from the newest window if the offsets lack it, as after a reset, so
     /// that closed windows do not emit their final results again.
-    fn recall_time(&self, cx: &mut Cx) -> Flow {
+    fn recover_time(&self, cx: &mut Cx) -> Flow {
         if cx.knows_times || cx.settings.compat || !self.sends_finals.is_set() {
             return Ok(());
         }
@@ -206,7 +206,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
     pub(super) fn advance(self: &Arc<Self>, cx: &mut Cx, by_ms: i64) -> Flow {
         let newest = cx.state.register(cx.description.stores[self.rows.store].time);
         if by_ms == 0 {
-            return self.recall_time(cx);
+            return self.recover_time(cx);
         } else if newest < 0 {
             return Ok(());
         }

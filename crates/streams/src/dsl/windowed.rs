@@ -6,21 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::aggregate::{Aggregator, GroupedStream, infallible};
-use super::rows::Rows;
+use super::rows::TypedStore;
 use super::stream::Stream;
 use super::table::{Change, Demand, Table};
-use super::window_store::{Arrival, Kind, Merge, Windows};
+use super::window_store::{InputRecord, Kind, Merge, Windows};
 use crate::codec::Data;
 use crate::description::StoreKind;
 use crate::error::BoxError;
 use crate::format::{Shape, Windowed};
-use crate::plan::Waiting;
+use crate::plan::BufferingHook;
 use crate::time::millis;
 use crate::topic::{Store, Topic};
 use crate::topology::Flag;
 
 /// The maximum number of hopping windows per record.
-const MOST_WINDOWS: i64 = 100_000;
+const MAX_WINDOWS: i64 = 100_000;
 
 #[derive(Clone, Copy, Debug)]
 struct Rules {
@@ -256,8 +256,8 @@ impl Kind {
         match self {
             Kind::Hopping { size: 0, .. } | Kind::Sliding { size: 0 } => Some("a size of at least 1 ms".into()),
             Kind::Hopping { size, advance } if advance == 0 || advance > size => Some("an advance from 1 ms up to their size".into()),
-            Kind::Hopping { size, advance } if size / advance > MOST_WINDOWS => {
-                Some(format!("a longer advance, because a record can be in at most {MOST_WINDOWS} of them"))
+            Kind::Hopping { size, advance } if size / advance > MAX_WINDOWS => {
+                Some(format!("a longer advance, because a record can be in at most {MAX_WINDOWS} of them"))
             }
             _ => None,
         }
@@ -288,7 +288,7 @@ impl<K: Data, V: Data> Pending<K, V> {
         let this = Arc::new(Windows {
             kind,
             grace,
-            rows: Rows::new(&mut builder, updates.node, store, store_kind, retention),
+            rows: TypedStore::new(&mut builder, updates.node, store, store_kind, retention),
             aggregator,
             time: builder.durable(&name, "time", -1),
             emitted: builder.named(name.clone(), -1),
@@ -300,7 +300,7 @@ impl<K: Data, V: Data> Pending<K, V> {
         let (flushed, idle, spec) = (this.clone(), this.clone(), &mut builder.stores[this.rows.store]);
         spec.description.slack_ms = slack_ms;
         spec.hooks.forward = Some(Box::new(move |cx, row, old, new| flushed.forward(cx, row, old, new)));
-        builder.waiting.push((updates.node, Waiting { idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
+        builder.waiting.push((updates.node, BufferingHook { idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
         drop(builder);
 
         let holder = updates.node;
@@ -330,7 +330,7 @@ impl<K: Data, V: Data> Pending<K, V> {
             };
             let timestamp = cx.record.timestamp;
             cx.state.raise(this.time, timestamp);
-            let record = Arrival { key: &key, bytes: &bytes, value: &value, timestamp, close: this.close_time(cx) };
+            let record = InputRecord { key: &key, bytes: &bytes, value: &value, timestamp, close: this.close_time(cx) };
             let taken = match (kind, &merge) {
                 (Kind::Hopping { size, advance }, _) => this.add_to_hopping(cx, &record, size, advance)?,
                 (Kind::Sessions { gap }, Some(merge)) => this.add_to_session(cx, &record, gap, merge)?,

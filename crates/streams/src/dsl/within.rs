@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::outlet::Outlet;
-use super::rows::Rows;
+use super::rows::TypedStore;
 use super::stream::Stream;
 use crate::byte_store::Blob;
 use crate::codec::Data;
 use crate::context::{BURST, Cx, Flow};
 use crate::description::{Register, StoreKind};
 use crate::layout::{Fields, TimedKey, between, leading_time, malformed, put_sized, stamped, unstamped};
-use crate::plan::Waiting;
+use crate::plan::BufferingHook;
 use crate::stores::{self, Cursor, unmatched_key};
 use crate::time::millis;
 
@@ -77,7 +77,7 @@ impl Within {
 }
 
 struct Side<K, V> {
-    rows: Rows<K, V>,
+    rows: TypedStore<K, V>,
     is_left: bool,
     /// Whether this side's unmatched records are emitted.
     alone: bool,
@@ -173,7 +173,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
     }
 
     /// Emits the unmatched records of one key, timestamp and side.
-    fn emit_alone(&self, cx: &mut Cx, key: &[u8], list: &[u8]) -> Flow {
+    fn emit_unmatched(&self, cx: &mut Cx, key: &[u8], list: &[u8]) -> Flow {
         for value in read_list(list)? {
             let (is_left, bytes, value) = (key[0] == 1, &key[9..], value.get(1..).ok_or_else(malformed)?);
             cx.release(cx.record_at(leading_time(key)?), bytes, Some(value), |cx| {
@@ -208,7 +208,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                 return Ok(());
             };
             cx.state.set(oldest[usize::from(key[0])], leading_time(&key)?);
-            self.emit_alone(cx, &key, &list)?;
+            self.emit_unmatched(cx, &key, &list)?;
         }
         let this = self.clone();
         cx.defer(false, move |cx| this.release(cx));
@@ -230,7 +230,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
             if open == [true; 2] {
                 break;
             } else if timestamp <= due[side] {
-                self.emit_alone(cx, &key, &list)?;
+                self.emit_unmatched(cx, &key, &list)?;
                 continue;
             }
             open[side] = true;
@@ -358,8 +358,8 @@ impl<K: Data, V: Data> Stream<K, V> {
             builder.keep_null_keys(node);
         }
         let joined = Stream { app: self.app.share(), node, out: Outlet::new(), key: key.clone(), value: None, rekeyed: false };
-        let left_rows = Rows::internal(&mut builder, node, &left_name, StoreKind::JoinWindows, (key.clone(), left.value.clone()));
-        let right_rows = Rows::internal(&mut builder, node, &right_name, StoreKind::JoinWindows, (key, right.value.clone()));
+        let left_rows = TypedStore::internal(&mut builder, node, &left_name, StoreKind::JoinWindows, (key.clone(), left.value.clone()));
+        let right_rows = TypedStore::internal(&mut builder, node, &right_name, StoreKind::JoinWindows, (key, right.value.clone()));
         for store in [left_rows.store, right_rows.store] {
             let description = &mut builder.stores[store].description;
             (description.retention_ms, description.slack_ms) = (before_ms + after_ms + grace_ms, 1);
@@ -396,7 +396,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             let ending = this.clone();
             builder.endings.push((node, Box::new(move |cx, by_ms| ending.advance(cx, by_ms))));
         }
-        builder.waiting.push((node, Waiting { idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
+        builder.waiting.push((node, BufferingHook { idle_ms, advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)) }));
         left.out.attach(move |cx, key, value| {
             on_left.arrive(cx, (&on_left.left, &on_left.right), key, value, |left, right| (on_left.join)(Some(left), right))
         });

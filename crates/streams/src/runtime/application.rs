@@ -32,7 +32,7 @@ use crate::plan::Plan;
 use crate::settings::{Counters, Settings};
 
 /// The timeout for a member's final commit.
-const STOP_WITHIN: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How an application gets its tasks.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub(super) enum Mode {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Ending {
+pub(super) struct ShutdownState {
     pub(super) is_stopping: bool,
     pub(super) error: Option<StreamsError>,
 }
@@ -135,7 +135,7 @@ pub(super) struct Application {
     pub(super) wakes: Vec<Arc<Notify>>,
     pub(super) status: Mutex<Status>,
     pub(super) state: watch::Sender<StreamsState>,
-    pub(super) ending: watch::Sender<Ending>,
+    pub(super) ending: watch::Sender<ShutdownState>,
     pub(super) pool: Arc<Pool>,
 }
 
@@ -264,8 +264,8 @@ impl Application {
     pub(super) async fn aborted(&self) {
         let mut ending = self.ending.subscribe();
         drop(ending.wait_for(|ending| ending.is_stopping || ending.error.is_some()).await);
-        if tokio::time::timeout(STOP_WITHIN, ending.wait_for(|ending| ending.error.is_some())).await.is_err() {
-            let message = format!("the last commit took more than {} s; the next start repeats its work", STOP_WITHIN.as_secs());
+        if tokio::time::timeout(STOP_TIMEOUT, ending.wait_for(|ending| ending.error.is_some())).await.is_err() {
+            let message = format!("the last commit took more than {} s; the next start repeats its work", STOP_TIMEOUT.as_secs());
             self.fail(StreamsError::Unavailable(message));
         }
     }

@@ -24,10 +24,10 @@ use tokio::time::{Instant, timeout};
 use super::application::{Application, Mode};
 use super::fault::failed;
 use super::first_start::with_partitions;
-use super::membership::Seat;
+use super::membership::MemberLink;
 use super::status::TaskId;
 use super::topology_change::Offsets;
-use super::work::{MAX_SLICE, Work};
+use super::work::{MAX_SLICE, OpenTask};
 use super::writer::Writer;
 use crate::error::StreamsError;
 use crate::offset_metadata;
@@ -39,25 +39,25 @@ const HELD_BYTES: usize = 256 << 10;
 /// The length at which an in-memory repartition queue applies backpressure.
 const LONG_QUEUE: usize = 16 * MAX_SLICE;
 /// How long a task ownership check stays valid, counted from its request.
-const CHECK_LASTS: Duration = Duration::from_secs(1);
+const CHECK_TTL: Duration = Duration::from_secs(1);
 /// The maximum ownership checks per changelog, in case the coordinator is always slow.
 const MAX_CHECKS: usize = 3;
 
-pub(super) struct Works {
+pub(super) struct ThreadTasks {
     pub(super) app: Arc<Application>,
-    pub(super) seat: Option<Arc<Seat>>,
+    pub(super) link: Option<Arc<MemberLink>>,
     /// The number of the thread, from 1.
     pub(super) thread: usize,
     pub(super) wake: Arc<Notify>,
-    pub(super) all: BTreeMap<TaskId, Work>,
+    pub(super) all: BTreeMap<TaskId, OpenTask>,
     pub(super) writer: Option<Writer>,
     /// The next offset in the queues that stand for repartition topics without a group.
     pub(super) local_offset: i64,
 }
 
-impl Works {
+impl ThreadTasks {
     pub(super) fn need_commit(&self) -> bool {
-        self.all.values().any(Work::needs_commit)
+        self.all.values().any(OpenTask::needs_commit)
     }
 
     /// Returns the task and input that read a sink, if the sink is an in-memory queue.
@@ -72,19 +72,19 @@ impl Works {
     /// Whether the task is under backpressure from an in-memory queue.
     pub(super) fn is_held_back(&self, id: TaskId) -> bool {
         let sinks = self.app.description().subtopologies[id.subtopology].sinks.iter();
-        sinks.filter_map(|sink| Works::local_reader(&self.app, Destination::Sink(*sink))).any(|(subtopology, input, _)| {
+        sinks.filter_map(|sink| ThreadTasks::local_reader(&self.app, Destination::Sink(*sink))).any(|(subtopology, input, _)| {
             self.all.values().any(|work| work.id.subtopology == subtopology && work.task.queued(input) > LONG_QUEUE)
         })
     }
 
     /// Propagates upstream lag to in-memory queues, so that their readers' other inputs do not
     /// overtake them. Returns whether any lag changed.
-    pub(super) fn tell_local_lags(&mut self) -> bool {
+    pub(super) fn update_local_lags(&mut self) -> bool {
         let app = Arc::clone(&self.app);
         let subtopologies = &app.description().subtopologies;
         let mut queues: Vec<(usize, usize, usize)> = Vec::new();
         for (writer, subtopology) in subtopologies.iter().enumerate() {
-            let readers = subtopology.sinks.iter().filter_map(|sink| Works::local_reader(&app, Destination::Sink(*sink)));
+            let readers = subtopology.sinks.iter().filter_map(|sink| ThreadTasks::local_reader(&app, Destination::Sink(*sink)));
             queues.extend(readers.map(|(reader, input, _)| (writer, reader, input)));
         }
         let mut has_changed = false;
@@ -113,7 +113,7 @@ impl Works {
 
     /// Sends a task's outputs, unless they can wait for the commit.
     pub(super) async fn send_if_due(&mut self, id: TaskId) -> Result<(), StreamsError> {
-        let can_wait = self.seat.is_some() && self.app.config.exactly_once;
+        let can_wait = self.link.is_some() && self.app.config.exactly_once;
         let is_due = self.all.get_mut(&id).is_some_and(|work| !can_wait || work.task.outputs().size_bytes() >= HELD_BYTES);
         if is_due { self.send(id).await } else { Ok(()) }
     }
@@ -125,7 +125,7 @@ impl Works {
         if app.mode != Mode::Grouped {
             let partitions = &app.status().partitions;
             for output in work.task.outputs().iter() {
-                let Some((subtopology, input, topic)) = Works::local_reader(app, output.destination) else { continue };
+                let Some((subtopology, input, topic)) = ThreadTasks::local_reader(app, output.destination) else { continue };
                 let (key, value) = (output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice));
                 let record =
                     Record { offset: self.local_offset, timestamp: output.timestamp, key, value, headers: output.headers.to_vec() };
@@ -136,9 +136,9 @@ impl Works {
         if local.len() < work.task.outputs().len() {
             let writer = match &mut self.writer {
                 Some(writer) => writer,
-                none => none.insert(Writer::start(&self.app, self.thread, self.seat.as_deref()).await?),
+                none => none.insert(Writer::start(&self.app, self.thread, self.link.as_deref()).await?),
             };
-            writer.send(&mut self.all, id, &|destination| Works::local_reader(app, destination).is_some()).await?;
+            writer.send(&mut self.all, id, &|destination| ThreadTasks::local_reader(app, destination).is_some()).await?;
         } else {
             work.task.outputs().clear();
         }
@@ -169,7 +169,7 @@ impl Works {
             stores.extend(work.unlogged.keys().copied());
             committed.extend(work.inputs.iter().map(|input| (input.partition.clone(), input.committed.clone())));
         }
-        let (Some(writer), Some(seat), false) = (&mut self.writer, &self.seat, stores.is_empty()) else { return Ok(()) };
+        let (Some(writer), Some(link), false) = (&mut self.writer, &self.link, stores.is_empty()) else { return Ok(()) };
         // A restart must not take the times from a changelog that is ahead of these offsets.
         for offset in committed.values_mut().filter(|offset| offset_metadata::decode(&offset.metadata).is_none()) {
             offset.metadata = offset_metadata::with_times(&offset.metadata);
@@ -180,11 +180,11 @@ impl Works {
             // new owner's rows. Repeat it if the response is stale: the process may have been
             // paused.
             for _ in 0..MAX_CHECKS {
-                if asked_at.is_some_and(|at| at.elapsed() < CHECK_LASTS) {
+                if asked_at.is_some_and(|at| at.elapsed() < CHECK_TTL) {
                     break;
                 }
                 asked_at = Some(Instant::now());
-                writer.commit(&mut self.all, Some((seat, &committed))).await?;
+                writer.commit(&mut self.all, Some((link, &committed))).await?;
             }
             for id in Vec::from_iter(self.all.keys().copied()) {
                 writer.log(&mut self.all, id, store).await?;
@@ -228,7 +228,7 @@ impl Works {
         }
         self.log_after_results().await?;
         if let Some(writer) = &mut self.writer {
-            writer.commit(&mut self.all, self.seat.as_deref().map(|seat| (seat, &offsets))).await?;
+            writer.commit(&mut self.all, self.link.as_deref().map(|link| (link, &offsets))).await?;
             writer.forget_results();
         }
         let now_ms = self.app.clock.now_ms();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use ottla_client::admin::IsolationLevel;
 use ottla_client::internal::{is_property_of, properties};
 use ottla_client::{ClientConfig, ClientKind};
-use ottla_wire::common::inert::line;
+use ottla_wire::common::escape::line;
 use ottla_wire::common::suggest;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 use ottla_wire::internal::sync::Mutex;
@@ -27,7 +27,7 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const MAX_THREADS: usize = 1024;
 
 /// The known property names, for suggestions.
-const OWN: &[&str] = &[
+const KNOWN_KEYS: &[&str] = &[
     "application.id",
     "application.server",
     "commit.interval.ms",
@@ -59,7 +59,7 @@ const FIXED: &[(&str, &str)] = &[
 ];
 
 /// The unsupported Java properties: a reason, and the name prefixes that it applies to.
-const REFUSED: &[(&str, &[&str])] = &[
+const UNSUPPORTED: &[(&str, &[&str])] = &[
     (
         "serdes are chosen by the topic's Rust types",
         &["default.key.serde", "default.value.serde", "default.list.", "window.size.ms", "windowed."],
@@ -217,7 +217,7 @@ pub(super) fn state_dir(given: &Properties) -> Result<PathBuf, StreamsError> {
 pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result<(), StreamsError> {
     for (key, value) in given {
         let is_free = ["topic.", "client.tag.", "group.streams."].iter().any(|prefix| key.starts_with(prefix));
-        if settings.set(key, value)? || is_free || OWN.contains(&key.as_str()) {
+        if settings.set(key, value)? || is_free || KNOWN_KEYS.contains(&key.as_str()) {
             continue;
         }
         let prefix = CLIENT_PREFIXES.into_iter().find(|prefix| key.starts_with(prefix)).unwrap_or_default();
@@ -228,7 +228,7 @@ pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result
             }
             continue;
         }
-        if let Some((reason, _)) = REFUSED.iter().find(|(_, starts)| starts.iter().any(|start| name.starts_with(start))) {
+        if let Some((reason, _)) = UNSUPPORTED.iter().find(|(_, starts)| starts.iter().any(|start| name.starts_with(start))) {
             return Err(StreamsError::Config(format!("{} is not supported: {reason}", line(key))));
         }
         let kinds: &[ClientKind] = match prefix {
@@ -239,7 +239,7 @@ pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result
         };
         if !kinds.iter().any(|kind| is_property_of(*kind, name)) {
             let of_clients = kinds.iter().flat_map(|kind| properties(*kind)).map(|(name, _)| name);
-            let near = suggest::closest(name, OWN.iter().copied().filter(|_| prefix.is_empty()).chain(of_clients));
+            let near = suggest::closest(name, KNOWN_KEYS.iter().copied().filter(|_| prefix.is_empty()).chain(of_clients));
             let hint = near.map(|near| format!("; did you mean {prefix}{near}?")).unwrap_or_default();
             return Err(StreamsError::Config(format!("{} is not a property of Streams{hint}", line(key))));
         }
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_have_no_effect_or_break_the_guarantee_is_refused_by_name() {
+    fn ineffective_or_unsafe_properties_are_rejected_by_name() {
         for (line, said) in [
             ("comit.interval.ms=5", "did you mean commit.interval.ms?"),
             ("consumer.linger.ms=5", "consumer.linger.ms is not a property"),

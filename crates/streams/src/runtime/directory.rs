@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_successor_has_the_same_id_but_a_second_process_or_a_copy_has_not() {
+    fn process_id_survives_restart_but_differs_for_second_process_or_copy() {
         let root = tempfile::tempdir().expect("a directory");
         let lock = |id: &str| Directory::lock(root.path(), id).expect("locked");
         let first = lock("app");

@@ -3,14 +3,14 @@
 use std::fmt::Display;
 
 use ottla_client::{ClientError, ConsumerError, ErrorCode, TopicPartition, TransactionError};
-use ottla_wire::common::inert::line;
+use ottla_wire::common::escape::line;
 
 use crate::error::StreamsError;
 
 /// Returns a client's error as `Unavailable`, which a member survives, or as `Cluster`.
 pub(super) fn failed(what: impl Display, error: &ClientError) -> StreamsError {
     let message = format!("{what}: {}", line(&error.to_string()));
-    if may_pass(error) { StreamsError::Unavailable(message) } else { StreamsError::Cluster(message) }
+    if is_transient(error) { StreamsError::Unavailable(message) } else { StreamsError::Cluster(message) }
 }
 
 /// Converts a consumer error. An invalid position is recovered by a restart.
@@ -31,17 +31,17 @@ pub(super) fn unreadable(partition: &TopicPartition, offset: i64, error: &dyn Di
     StreamsError::Cluster(format!("the batch at offset {offset} of {partition} cannot be read: {error}"))
 }
 
-fn may_pass(error: &ClientError) -> bool {
+fn is_transient(error: &ClientError) -> bool {
     match error {
-        ClientError::Transaction(TransactionError::Abortable(cause) | TransactionError::Fatal(cause)) => may_pass(cause),
+        ClientError::Transaction(TransactionError::Abortable(cause) | TransactionError::Fatal(cause)) => is_transient(cause),
         ClientError::Transaction(_) | ClientError::TimedOut { .. } | ClientError::Closed(_) => true,
         // The member or its producer was fenced, or its transaction has timed out.
-        ClientError::Api(refusal) if OF_OLD_MEMBERS.contains(&refusal.code) => true,
+        ClientError::Api(refusal) if FENCING_ERRORS.contains(&refusal.code) => true,
         error => error.recovery().is_retriable(),
     }
 }
 
-const OF_OLD_MEMBERS: [ErrorCode; 14] = [
+const FENCING_ERRORS: [ErrorCode; 14] = [
     ErrorCode::FencedMemberEpoch,
     ErrorCode::GroupIdNotFound,
     ErrorCode::IllegalGeneration,

@@ -21,8 +21,8 @@ use crate::description::{Changelog, StoreDescription};
 use crate::error::StreamsError;
 
 /// The attempts and interval when polling for a config change to reach a broker.
-const SPREAD_CHECKS: usize = 50;
-const SPREAD_PAUSE: Duration = Duration::from_millis(20);
+const CONFIG_POLLS: usize = 50;
+const CONFIG_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Raises the limits of the internal topics, and returns [`Application::retentions`].
 pub(super) async fn fit(app: &Application) -> Result<BTreeMap<usize, i64>, StreamsError> {
@@ -49,8 +49,8 @@ pub(super) async fn fit(app: &Application) -> Result<BTreeMap<usize, i64>, Strea
     let lifts = internal.iter().filter_map(|topic| Some((ConfigResource::topic(*topic), time_lifts(app, found.get(*topic)?))));
     let lifts = BTreeMap::from_iter(lifts.filter(|(_, changes)| !changes.is_empty()));
     for ConfigResource { name, .. } in alter(app, &lifts).await {
-        let cure = format!("Allow the application to alter its configs, or raise {MAX_AHEAD} and {MAX_BEHIND} with kafka-configs");
-        tracing::warn!(application = app.id, "{name} will refuse a record whose timestamp is far from the clock. {cure}");
+        let suggested_fix = format!("Allow the application to alter its configs, or raise {MAX_AHEAD} and {MAX_BEHIND} with kafka-configs");
+        tracing::warn!(application = app.id, "{name} will refuse a record whose timestamp is far from the clock. {suggested_fix}");
     }
 
     let retention = |(at, store): (usize, &StoreDescription)| {
@@ -79,12 +79,12 @@ async fn rule_configs(app: &Application, topic: &str) -> Option<Properties> {
 
 /// Waits a moment until a broker shows a change, and returns the configs that it has then.
 async fn await_configs(app: &Application, topic: &str, has_changed: impl Fn(&Properties) -> bool) -> Option<Properties> {
-    for _ in 0..SPREAD_CHECKS {
+    for _ in 0..CONFIG_POLLS {
         let configs = rule_configs(app, topic).await?;
         if has_changed(&configs) {
             return Some(configs);
         }
-        tokio::time::sleep(SPREAD_PAUSE).await;
+        tokio::time::sleep(CONFIG_POLL_INTERVAL).await;
     }
     rule_configs(app, topic).await
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::{AutoCreate, Topics};
-use ottla_client::internal::{PartitionReader, Taken};
+use ottla_client::internal::{PartitionReader, PartitionPoll};
 use ottla_client::{ErrorCode, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
@@ -18,7 +18,7 @@ use super::fault::{failed, of_reader, unreadable};
 use crate::error::StreamsError;
 
 /// A read may have to wait for the timeout of a killed process's transaction.
-const READ_WITHIN: Duration = Duration::from_secs(90);
+const READ_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Checks the repartition topics that the application no longer reads: those in `former`, and those
 /// for which its group has offsets.
@@ -46,7 +46,7 @@ pub(super) async fn refuse(app: &Application, former: &[&str]) -> Result<(), Str
             continue;
         }
         reader.add(partition, *topic_id, start, None);
-        let found = tokio::time::timeout(READ_WITHIN, first_record(&reader, partition, end)).await;
+        let found = tokio::time::timeout(READ_TIMEOUT, first_record(&reader, partition, end)).await;
         if let Some(offset) = found.map_err(|_| StreamsError::Unavailable(format!("{partition} cannot be read to its end")))?? {
             return Err(StreamsError::Cluster(format!(
                 "{partition} has records from offset {offset} on that are not processed, and this topology no longer reads it. Run the \
@@ -108,7 +108,7 @@ async fn first_record(reader: &PartitionReader, partition: &TopicPartition, end:
     loop {
         let changed = reader.changed();
         reader.take_error().map_or(Ok(()), |error| Err(of_reader(error)))?;
-        let Taken::Batches(mut batches) = reader.take(partition) else {
+        let PartitionPoll::Batches(mut batches) = reader.take(partition) else {
             changed.await;
             continue;
         };

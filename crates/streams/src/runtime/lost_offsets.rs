@@ -9,7 +9,7 @@ use ottla_client::cluster::AutoCreate;
 
 use super::application::Application;
 use super::topology_change::Offsets;
-use super::work::{Input, Work};
+use super::work::{Input, OpenTask};
 
 const START_OVER: &str = "To start over, reset the application or create the query again";
 /// The maximum number of partitions listed in a warning.
@@ -22,8 +22,8 @@ pub(super) fn uses_copy(app: &Application) -> bool {
 }
 
 /// `in_group` has the group's offsets, and `copied` those that were only in the process's file.
-pub(super) async fn warn(app: &Application, active: Vec<&mut Work>, in_group: &Offsets, copied: &Offsets) {
-    let mut doubtful = Vec::new();
+pub(super) async fn warn(app: &Application, active: Vec<&mut OpenTask>, in_group: &Offsets, copied: &Offsets) {
+    let mut uncertain = Vec::new();
     for work in active {
         let resumed = Vec::from_iter(work.inputs.iter().filter(|input| copied.contains_key(&input.partition)).map(place));
         let has_state = work.logs.iter().any(|log| !log.is_source && log.position < log.end);
@@ -53,18 +53,18 @@ pub(super) async fn warn(app: &Application, active: Vec<&mut Work>, in_group: &O
                 listed(&Vec::from_iter(work.inputs.iter().map(place)))
             ));
         } else {
-            doubtful.extend(work.inputs.iter().filter(|input| input.committed.offset < input.first_end).map(place));
+            uncertain.extend(work.inputs.iter().filter(|input| input.committed.offset < input.first_end).map(place));
         }
     }
     if in_group.is_empty()
-        && !doubtful.is_empty()
+        && !uncertain.is_empty()
         && let Some(output) = written_output(app).await
     {
         tracing::warn!(
             application = app.id,
             "the group has no offsets, but its output {output} has been written before. Unless this is the first start, the offsets \
              have expired or were deleted, and results are repeated: going on with {}",
-            listed(&doubtful)
+            listed(&uncertain)
         );
     }
 }

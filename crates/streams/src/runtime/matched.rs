@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use crate::naming::PatternInput;
 
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct MatchSnapshot {
     pub(super) matched: BTreeMap<String, PatternInput>,
     /// The number of partitions of each topic in the cluster.
     pub(super) partitions: HashMap<String, usize>,
@@ -18,11 +18,11 @@ pub(super) struct Found {
 
 #[derive(Default)]
 pub(super) struct Patterns {
-    pub(super) found: Mutex<Found>,
+    pub(super) found: Mutex<MatchSnapshot>,
     /// The topics that matched at startup.
     pub(super) first_topics: OnceLock<BTreeSet<String>>,
     pub(super) is_changing: AtomicBool,
-    pub(super) must_look: Notify,
+    pub(super) needs_refresh: Notify,
     /// Since the last change, the group was seen to have other matching topics.
     pub(super) has_waited: AtomicBool,
     /// Since the last change, the group rejected the process for a reason unrelated to patterns.
@@ -30,7 +30,7 @@ pub(super) struct Patterns {
 }
 
 impl Patterns {
-    pub(super) fn found(&self) -> MutexGuard<'_, Found> {
+    pub(super) fn found(&self) -> MutexGuard<'_, MatchSnapshot> {
         self.found.lock()
     }
 
@@ -49,8 +49,8 @@ impl Patterns {
     }
 
     /// Requests a refresh of the matching topics. Returns false if no pattern has any.
-    pub(super) fn look_soon(&self) -> bool {
-        self.must_look.notify_one();
+    pub(super) fn request_refresh(&self) -> bool {
+        self.needs_refresh.notify_one();
         !self.found().matched.is_empty()
     }
 }

@@ -16,26 +16,26 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::application::{Application, MemberStatus, Mode};
-use super::commit::Works;
+use super::commit::ThreadTasks;
 use super::fault::of_reader;
 use super::lost_offsets;
-use super::membership::{self, Seat, Tasks};
+use super::membership::{self, MemberLink, Tasks};
 use super::offsets;
-use super::opening::{self, Opening};
+use super::opening::{self, TaskOpener};
 use super::patterns;
 use super::stalls::Restarts;
 use super::state::SYNC_INTERVAL;
 use super::status::{TaskId, TaskRole};
 use super::topology_change::{self, Offsets};
 use super::watch::watched;
-use super::work::{Input, Work};
+use super::work::{Input, OpenTask};
 use super::writer::Writer;
 use crate::error::StreamsError;
 use crate::settings::Counters;
 
 /// How long a revoked task's state stays open before it is written and closed.
 const PARKED_FOR: Duration = Duration::from_secs(30);
-const CHORES_INTERVAL: Duration = Duration::from_secs(10);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
 
 struct WakeMember(Arc<Notify>);
 
@@ -68,7 +68,7 @@ impl<T: Send + 'static> Job<T> {
     }
 }
 
-struct Findings {
+struct MaintenanceResult {
     /// The committed offsets that standbys follow.
     committed: Offsets,
     has_spare_group: bool,
@@ -83,16 +83,16 @@ struct Member {
     is_global: bool,
     /// The number of operators that have been flushed at the end of input.
     endings: usize,
-    works: Works,
+    works: ThreadTasks,
     /// The tasks that it has, or is opening.
     target: Option<Tasks>,
-    opening: Option<Job<Result<Vec<Work>, StreamsError>>>,
-    chores: Option<Job<Findings>>,
+    opening: Option<Job<Result<Vec<OpenTask>, StreamsError>>>,
+    maintenance: Option<Job<MaintenanceResult>>,
     input: Arc<PartitionReader>,
     /// The changelog reader, present while there are restoring or standby tasks.
     changelogs: Option<Arc<PartitionReader>>,
     committed_at: Option<Instant>,
-    chores_at: Instant,
+    maintained_at: Instant,
     purged_at: Instant,
     restores_logged_at: Instant,
     /// When all offsets were last recommitted, which keeps those of idle tasks from expiring.
@@ -103,30 +103,30 @@ struct Member {
     failures: Option<Restarts>,
     /// What the tasks have counted and committed since the last publication.
     counters: Counters,
-    has_news: bool,
+    has_updates: bool,
 }
 
 /// Runs one member until the application stops or fails.
 pub(super) async fn run(app: Arc<Application>, number: usize, is_global: bool) -> Result<(), StreamsError> {
     let (wake, thread) = (Arc::clone(&app.wakes[number]), number + 1);
     let member_id = format!("{}-{thread}", app.directory.process_id);
-    let seat = (app.mode == Mode::Grouped && !is_global).then(|| Arc::new(Seat::new(app.id.clone(), member_id, Arc::clone(&wake))));
+    let link = (app.mode == Mode::Grouped && !is_global).then(|| Arc::new(MemberLink::new(app.id.clone(), member_id, Arc::clone(&wake))));
     let input = reader(&app, if is_global { &app.config.global } else { &app.config.input }, &format!("{thread}-consumer"))?;
     let (leave, must_leave) = oneshot::channel::<()>();
-    let heartbeats = seat.clone().map(|seat| tokio::spawn(membership::run(Arc::clone(&app), seat, must_leave)));
+    let heartbeats = link.clone().map(|link| tokio::spawn(membership::run(Arc::clone(&app), link, must_leave)));
     let mut member = Member {
-        has_spare_group: seat.is_some() && number == 0,
-        works: Works { app: Arc::clone(&app), seat, thread, wake, all: BTreeMap::new(), writer: None, local_offset: 0 },
+        has_spare_group: link.is_some() && number == 0,
+        works: ThreadTasks { app: Arc::clone(&app), link, thread, wake, all: BTreeMap::new(), writer: None, local_offset: 0 },
         app: Arc::clone(&app),
         number,
         is_global,
         target: None,
         opening: None,
-        chores: None,
+        maintenance: None,
         input,
         changelogs: None,
         committed_at: None,
-        chores_at: Instant::now(),
+        maintained_at: Instant::now(),
         purged_at: Instant::now(),
         restores_logged_at: Instant::now(),
         renewed_at: Instant::now(),
@@ -134,7 +134,7 @@ pub(super) async fn run(app: Arc<Application>, number: usize, is_global: bool) -
         failures: None,
         endings: 0,
         counters: Counters::default(),
-        has_news: false,
+        has_updates: false,
     };
     tokio::select! {
         biased;
@@ -161,7 +161,7 @@ impl Member {
             let (fetched, logged) = (input.changed(), changelogs.as_ref().unwrap_or(&input).changed());
             let is_stopping = self.app.ending.borrow().is_stopping || (!self.is_global && self.app.patterns.is_changing());
             let outcome = if is_stopping { self.commit().await.map(|()| false) } else { self.turn().await };
-            if std::mem::take(&mut self.has_news) {
+            if std::mem::take(&mut self.has_updates) {
                 self.publish();
             }
             match outcome {
@@ -178,7 +178,7 @@ impl Member {
                     () = logged => {}
                     () = sleep_until(self.next_turn()) => {}
                 },
-                Err(StreamsError::Unavailable(reason)) if self.works.seat.is_some() => self.start_over(reason).await?,
+                Err(StreamsError::Unavailable(reason)) if self.works.link.is_some() => self.start_over(reason).await?,
                 Err(error) => return Err(error),
             }
         }
@@ -195,7 +195,7 @@ impl Member {
         }
         if let Some(opened) = Job::finished(&mut self.opening) {
             opened?.into_iter().try_for_each(|work| self.add(work))?;
-            (is_busy, self.has_news) = (true, true);
+            (is_busy, self.has_updates) = (true, true);
         }
         is_busy |= self.restore()?;
         if self.works.all.values().any(|work| work.is_running() && work.must_commit) {
@@ -204,7 +204,7 @@ impl Member {
         }
         let may_process = self.is_global || self.app.may_process();
         let ids: Vec<TaskId> = self.works.all.values().filter(|work| may_process && work.is_running()).map(|work| work.id).collect();
-        self.works.tell_local_lags();
+        self.works.update_local_lags();
         for id in ids {
             let is_held_back = self.works.is_held_back(id);
             let Some(work) = self.works.all.get_mut(&id) else { continue };
@@ -219,16 +219,16 @@ impl Member {
             is_busy |= has_worked || queued != self.works.local_offset;
             if has_worked {
                 self.commit_if_due().await?;
-                self.works.seat.iter().for_each(|seat| seat.state().seen_at = Instant::now());
+                self.works.link.iter().for_each(|link| link.state().seen_at = Instant::now());
             }
         }
-        is_busy |= self.works.tell_local_lags();
+        is_busy |= self.works.update_local_lags();
         is_busy |= self.commit_if_due().await?;
-        if self.chores_at <= Instant::now() && self.target.is_some() && self.opening.is_none() {
-            self.start_chores()?;
+        if self.maintained_at <= Instant::now() && self.target.is_some() && self.opening.is_none() {
+            self.start_maintenance()?;
         }
-        if let Some(findings) = Job::finished(&mut self.chores) {
-            self.heed(findings)?;
+        if let Some(findings) = Job::finished(&mut self.maintenance) {
+            self.apply_maintenance(findings)?;
             is_busy = true;
         }
         Ok(self.note_ends(is_busy)? || is_busy)
@@ -241,14 +241,14 @@ impl Member {
         let waits = running
             .filter_map(|work| work.task.deadline())
             .map(|at| Duration::from_millis(at.saturating_sub(now_ms).max(1).unsigned_abs()));
-        let wait = waits.chain([self.chores_interval()]).min().unwrap_or_default();
+        let wait = waits.chain([self.maintenance_interval()]).min().unwrap_or_default();
         let commit = self.committed_at.filter(|_| self.works.need_commit()).map(|at| at + self.commit_interval());
-        commit.into_iter().chain(Some(self.chores_at).filter(|at| *at > now)).fold(now + wait, Instant::min)
+        commit.into_iter().chain(Some(self.maintained_at).filter(|at| *at > now)).fold(now + wait, Instant::min)
     }
 
-    fn chores_interval(&self) -> Duration {
+    fn maintenance_interval(&self) -> Duration {
         let config = &self.app.config;
-        CHORES_INTERVAL.min(config.purge_interval).min(config.max_poll_interval / 4).max(Duration::from_millis(10))
+        MAINTENANCE_INTERVAL.min(config.purge_interval).min(config.max_poll_interval / 4).max(Duration::from_millis(10))
     }
 
     fn commit_interval(&self) -> Duration {
@@ -258,7 +258,7 @@ impl Member {
 
     async fn commit_if_due(&mut self) -> Result<bool, StreamsError> {
         let config = &self.app.config;
-        let held_bytes: usize = self.works.all.values().map(Work::held_bytes).sum();
+        let held_bytes: usize = self.works.all.values().map(OpenTask::held_bytes).sum();
         let is_full = held_bytes > config.memory_bytes / 4 / config.threads || self.works.writer.as_ref().is_some_and(Writer::is_full);
         let is_due = self.works.need_commit() && (self.committed_at.is_none_or(|at| at.elapsed() >= self.commit_interval()) || is_full);
         if is_due {
@@ -271,7 +271,7 @@ impl Member {
         if self.works.need_commit() {
             watched(&self.app, self.works.thread, "a commit", self.works.commit()).await?;
             self.app.status().committed_at_ms = Some(self.app.clock.now_ms());
-            (self.committed_at, self.failures, self.has_news) = (Some(Instant::now()), None, true);
+            (self.committed_at, self.failures, self.has_updates) = (Some(Instant::now()), None, true);
             self.works.all.values_mut().for_each(|work| self.counters += work.task.take_counters());
         }
         Ok(())
@@ -279,7 +279,7 @@ impl Member {
 
     /// Closes and opens tasks as the group has decided. Returns whether anything has changed.
     async fn follow_assignment(&mut self) -> Result<bool, StreamsError> {
-        let Some(seat) = self.works.seat.clone() else {
+        let Some(link) = self.works.link.clone() else {
             if self.target.is_none() {
                 opening::topics(&self.app, self.is_global, true).await?;
                 self.retarget(opening::all_tasks(&self.app, self.is_global)?);
@@ -287,7 +287,7 @@ impl Member {
             return Ok(false);
         };
         let target = {
-            let mut state = seat.state();
+            let mut state = link.state();
             state.seen_at = Instant::now();
             if let Some(reason) = &state.lost {
                 return Err(StreamsError::Unavailable(reason.clone()));
@@ -299,17 +299,17 @@ impl Member {
         };
         self.opening = None;
         let tasks = target.clone().unwrap_or_default();
-        let stays = |work: &Work| if work.role == TaskRole::Standby { &tasks.standby } else { &tasks.active }.contains(&work.id);
+        let stays = |work: &OpenTask| if work.role == TaskRole::Standby { &tasks.standby } else { &tasks.active }.contains(&work.id);
         if self.works.all.values().any(|work| work.is_running() && !stays(work)) {
             self.commit().await?;
         }
         self.close(|work| !stays(work));
-        seat.own(tasks.clone());
-        (self.target, self.has_news) = (None, true);
+        link.own(tasks.clone());
+        (self.target, self.has_updates) = (None, true);
         if target.is_some() {
             if self.works.writer.is_none() {
                 // This ends the open transaction of a predecessor, for which a restore would wait.
-                let starting = Writer::start(&self.app, self.works.thread, Some(&seat));
+                let starting = Writer::start(&self.app, self.works.thread, Some(&link));
                 self.works.writer = Some(watched(&self.app, self.works.thread, "the start of the producer", starting).await?);
             }
             let list = |ids: &std::collections::BTreeSet<TaskId>| ids.iter().map(TaskId::to_string).collect::<Vec<_>>().join(" ");
@@ -334,14 +334,14 @@ impl Member {
         all.values().filter(|_| !self.is_global).for_each(|work| work.state.set_memory_bytes(memory_bytes));
         let mut tasks = target.clone();
         [&mut tasks.active, &mut tasks.standby].into_iter().for_each(|ids| ids.retain(|id| !all.contains_key(id)));
-        let are_new = self.works.seat.is_none() && self.target.is_some();
+        let are_new = self.works.link.is_none() && self.target.is_some();
         let opening =
-            Opening { app: Arc::clone(app), seat: self.works.seat.clone(), is_global: self.is_global, tasks, memory_bytes, are_new };
+            TaskOpener { app: Arc::clone(app), link: self.works.link.clone(), is_global: self.is_global, tasks, memory_bytes, are_new };
         self.opening = Some(Job::start(&self.works.wake, opening.open()));
-        (self.target, self.has_news) = (Some(target), true);
+        (self.target, self.has_updates) = (Some(target), true);
     }
 
-    fn add(&mut self, mut work: Work) -> Result<(), StreamsError> {
+    fn add(&mut self, mut work: OpenTask) -> Result<(), StreamsError> {
         work.task.set_async(Some(self.app.pool.io().clone()), Arc::new(WakeMember(Arc::clone(&self.works.wake))).into());
         if work.role == TaskRole::Global {
             std::mem::take(&mut work.inputs).into_iter().for_each(|input| work.read(input, &self.input));
@@ -371,15 +371,15 @@ impl Member {
                 (work.role, is_busy) = (TaskRole::Active, true);
             }
         }
-        if self.works.all.values().all(Work::is_running) {
+        if self.works.all.values().all(OpenTask::is_running) {
             self.changelogs = None;
         }
-        self.has_news |= is_busy;
+        self.has_updates |= is_busy;
         Ok(is_busy)
     }
 
     /// Drops the matching tasks and their uncommitted work.
-    fn close(&mut self, leaves: impl Fn(&Work) -> bool) {
+    fn close(&mut self, leaves: impl Fn(&OpenTask) -> bool) {
         self.check_retentions();
         for (id, mut work) in self.works.all.extract_if(.., |_, work| leaves(work)) {
             work.copy_offsets(&self.app.offset_file);
@@ -390,7 +390,7 @@ impl Member {
     }
 
     async fn drop_all(&mut self) {
-        (self.target, self.opening, self.chores, self.changelogs) = (None, None, None, None);
+        (self.target, self.opening, self.maintenance, self.changelogs) = (None, None, None, None);
         self.close(|_| true);
         self.publish();
         if let Some(writer) = self.works.writer.take() {
@@ -410,7 +410,7 @@ impl Member {
         self.drop_all().await;
         while self.input.take_error().is_some() {}
         sleep(self.app.cluster.backoff().pause(count)).await;
-        self.works.seat.iter().for_each(|seat| seat.rejoin());
+        self.works.link.iter().for_each(|link| link.rejoin());
         Ok(())
     }
 
@@ -424,11 +424,11 @@ impl Member {
         }
         if self.is_global {
             if self.app.awaits_global.swap(false, Ordering::SeqCst) {
-                self.has_news = true;
+                self.has_updates = true;
                 self.app.wake_members();
             }
         } else if !is_busy && !self.works.need_commit() && self.app.may_process() {
-            self.has_news |= self.failures.take().is_some();
+            self.has_updates |= self.failures.take().is_some();
             // Records that were repartitioned in memory may still wait for `max.task.idle.ms`.
             let is_at_end = self.app.mode == Mode::UntilEnd && !self.works.all.values().any(|work| work.task.has_records());
             if is_at_end && self.endings < self.app.plan.endings {
@@ -444,7 +444,7 @@ impl Member {
 
     /// Shows a restore that is slow, or that waits behind an open transaction.
     fn log_restores(&mut self) {
-        if self.restores_logged_at.elapsed() < CHORES_INTERVAL {
+        if self.restores_logged_at.elapsed() < MAINTENANCE_INTERVAL {
             return;
         }
         self.restores_logged_at = Instant::now();
@@ -454,9 +454,9 @@ impl Member {
         }
     }
 
-    fn start_chores(&mut self) -> Result<(), StreamsError> {
-        let (app, seat) = (Arc::clone(&self.app), self.works.seat.clone());
-        self.chores_at = Instant::now() + self.chores_interval();
+    fn start_maintenance(&mut self) -> Result<(), StreamsError> {
+        let (app, link) = (Arc::clone(&self.app), self.works.link.clone());
+        self.maintained_at = Instant::now() + self.maintenance_interval();
         self.works.all.values().try_for_each(|work| work.state.sync(SYNC_INTERVAL))?;
         self.works.all.values().for_each(|work| work.copy_offsets(&app.offset_file));
         app.offset_file.save();
@@ -466,7 +466,7 @@ impl Member {
         }
         self.check_retentions();
         self.log_restores();
-        if self.chores.is_some() {
+        if self.maintenance.is_some() {
             return Ok(());
         }
         let mut consumed = BTreeMap::new();
@@ -494,7 +494,7 @@ impl Member {
         let (had_spare_group, is_global) = (self.has_spare_group, self.is_global);
         let copies_group = self.number == 0 && lost_offsets::uses_copy(&app);
         // What fails here is tried again next time.
-        let chores = async move {
+        let maintenance = async move {
             if !consumed.is_empty()
                 && let Some((partition, Err(error))) = app.admin.delete_records(&consumed).await.into_iter().find(|(_, it)| it.is_err())
             {
@@ -503,33 +503,33 @@ impl Member {
             // Without a group, new partitions must be discovered here.
             drop(opening::topics(&app, is_global, app.mode == Mode::Alone).await);
             let has_spare_group = had_spare_group && !topology_change::finish(&app).await.unwrap_or(false);
-            let Some(seat) = seat else { return Findings { committed: Offsets::new(), has_spare_group, must_renew: false } };
-            let committed = offsets::committed(&app, &seat, &followed).await.unwrap_or_default();
+            let Some(link) = link else { return MaintenanceResult { committed: Offsets::new(), has_spare_group, must_renew: false } };
+            let committed = offsets::committed(&app, &link, &followed).await.unwrap_or_default();
             // A failed commit would drop the tasks, which answer queries even without brokers.
-            let must_renew = !renewed.is_empty() && offsets::committed(&app, &seat, &renewed).await.is_ok();
+            let must_renew = !renewed.is_empty() && offsets::committed(&app, &link, &renewed).await.is_ok();
             if copies_group && let Ok(of_group) = offsets::of_group(&app).await {
                 app.offset_file.note_group(&of_group);
             }
-            Findings { committed, has_spare_group, must_renew }
+            MaintenanceResult { committed, has_spare_group, must_renew }
         };
-        self.chores = Some(Job::start(&self.works.wake, chores));
+        self.maintenance = Some(Job::start(&self.works.wake, maintenance));
         Ok(())
     }
 
     fn check_retentions(&mut self) {
         for (store, kept_ms) in self.app.retentions.get().into_iter().flatten() {
-            let has_store = |work: &&mut Work| work.logs.iter().any(|log| log.stores.contains(store));
+            let has_store = |work: &&mut OpenTask| work.logs.iter().any(|log| log.stores.contains(store));
             for work in self.works.all.values_mut().filter(|work| work.is_running()).filter(has_store) {
                 if work.task.check_retention(*store, *kept_ms, self.app.clock.now_ms()) {
                     work.state.need_file();
                 }
-                self.has_news = true;
+                self.has_updates = true;
             }
         }
     }
 
     /// Renews offsets, updates the standbys' end offsets and times, and reads new partitions.
-    fn heed(&mut self, findings: Findings) -> Result<(), StreamsError> {
+    fn apply_maintenance(&mut self, findings: MaintenanceResult) -> Result<(), StreamsError> {
         self.has_spare_group = findings.has_spare_group;
         if findings.must_renew {
             (self.renewed_at, self.has_renewed) = (Instant::now(), true);
@@ -553,7 +553,7 @@ impl Member {
                 }
             }
         }
-        if self.works.seat.is_none() && self.opening.is_none() && app.mode != Mode::UntilEnd {
+        if self.works.link.is_none() && self.opening.is_none() && app.mode != Mode::UntilEnd {
             let target = opening::all_tasks(&app, self.is_global)?;
             if self.target.as_ref() != Some(&target) {
                 self.retarget(target);
@@ -568,7 +568,7 @@ impl Member {
         let status = MemberStatus {
             assigned: self.target.as_ref().map(|target| target.active.clone()),
             is_running: is_complete && self.opening.is_none() && works().all(|work| work.role != TaskRole::Restoring),
-            tasks: works().map(Work::status).collect(),
+            tasks: works().map(OpenTask::status).collect(),
             dropped: Vec::new(),
             restarts: self.failures.clone(),
             leases: works().filter(|work| is_complete && work.is_running()).map(|work| (work.id, work.state.lease())).collect(),

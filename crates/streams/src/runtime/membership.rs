@@ -1,6 +1,6 @@
 //! A thread's streams group membership: heartbeat requests and responses.
 //!
-//! Heartbeats run on an I/O thread, so that slow closures cannot stop them. They share a [`Seat`]
+//! Heartbeats run on an I/O thread, so that slow closures cannot stop them. They share a [`MemberLink`]
 //! with the thread that runs the tasks.
 //!
 //! Invariants: a task is reported gone only after the member has committed and closed it. A member
@@ -18,7 +18,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use ottla_client::consumer::ConsumerGroupMetadata;
-use ottla_client::internal::{Heard, HeartbeatProtocol, Heartbeats, Turn, Woken, refused};
+use ottla_client::internal::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, WakeReason, refused};
 use ottla_client::protocol::messages::streams_group_heartbeat_request::{Endpoint, KeyValue, TaskIds};
 use ottla_client::protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use ottla_client::{ApiError, ClientError, ErrorCode};
@@ -40,10 +40,10 @@ const SHUTDOWN_APPLICATION: i8 = 4;
 const ASSIGNMENT_DELAYED: i8 = 5;
 
 /// The shortest pause between the heartbeats of a member that waits for tasks.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a member waits for a group of another kind to become empty. The session of a killed
 /// member lasts 45 s by default.
-const OTHER_GROUP_ENDS_WITHIN: Duration = Duration::from_secs(60);
+const OTHER_GROUP_TIMEOUT: Duration = Duration::from_secs(60);
 const NOT_SUPPORTED: &str = "the brokers do not serve streams groups, which need ottla, or Kafka 4.2 or later with streams.version=1";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,17 +53,17 @@ pub(super) struct Tasks {
 }
 
 /// The state that a member shares with its heartbeat task.
-pub(super) struct Seat {
+pub(super) struct MemberLink {
     group_id: String,
     member_id: String,
-    state: Mutex<SeatState>,
+    state: Mutex<LinkState>,
     pub(super) wake_member: Arc<Notify>,
     wake_heartbeats: Notify,
     /// The member may have missed an assignment.
     must_check: Notify,
 }
 
-pub(super) struct SeatState {
+pub(super) struct LinkState {
     /// The last epoch that the coordinator has given. It stays when the member drops out.
     epoch: i32,
     /// The target assignment; `None` until the group has one.
@@ -76,13 +76,13 @@ pub(super) struct SeatState {
     pub(super) seen_at: Instant,
 }
 
-impl Seat {
-    pub(super) fn new(group_id: String, member_id: String, wake_member: Arc<Notify>) -> Seat {
-        let state = SeatState { epoch: 0, target: None, owned: Tasks::default(), lost: None, must_rejoin: false, seen_at: Instant::now() };
-        Seat { group_id, member_id, state: Mutex::new(state), wake_member, wake_heartbeats: Notify::new(), must_check: Notify::new() }
+impl MemberLink {
+    pub(super) fn new(group_id: String, member_id: String, wake_member: Arc<Notify>) -> MemberLink {
+        let state = LinkState { epoch: 0, target: None, owned: Tasks::default(), lost: None, must_rejoin: false, seen_at: Instant::now() };
+        MemberLink { group_id, member_id, state: Mutex::new(state), wake_member, wake_heartbeats: Notify::new(), must_check: Notify::new() }
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, SeatState> {
+    pub(super) fn state(&self) -> MutexGuard<'_, LinkState> {
         self.state.lock()
     }
 
@@ -109,11 +109,11 @@ impl Seat {
 
 struct Membership {
     app: Arc<Application>,
-    seat: Arc<Seat>,
+    link: Arc<MemberLink>,
     /// 0 while joining.
     epoch: i32,
     /// The tasks in the last heartbeat; `None` if the coordinator may not know them.
-    told: Option<Tasks>,
+    reported: Option<Tasks>,
     /// The last heartbeat has failed. The coordinator may have acted on it all the same.
     has_failed: bool,
     endpoints_epoch: i32,
@@ -128,13 +128,13 @@ struct Membership {
 }
 
 /// Keeps the member in its group until `leave` ends. Then it leaves.
-pub(super) async fn run(app: Arc<Application>, seat: Arc<Seat>, leave: impl Future) {
+pub(super) async fn run(app: Arc<Application>, link: Arc<MemberLink>, leave: impl Future) {
     let has_other_topology = Arc::<AtomicBool>::default();
     let membership = Membership {
         app: Arc::clone(&app),
-        seat: Arc::clone(&seat),
+        link: Arc::clone(&link),
         epoch: 0,
-        told: None,
+        reported: None,
         has_failed: false,
         endpoints_epoch: -1,
         waits_since: None,
@@ -149,34 +149,34 @@ pub(super) async fn run(app: Arc<Application>, seat: Arc<Seat>, leave: impl Futu
             if !has_other_topology.swap(false, Ordering::Relaxed) {
                 break;
             }
-            if let Err(error) = topology_change::make_room(&app, refusals % 2 == 1).await {
+            if let Err(error) = topology_change::replace_group(&app, refusals % 2 == 1).await {
                 app.fail(error);
                 break;
             }
-            tokio::time::sleep(ASK_AGAIN_AFTER).await;
+            tokio::time::sleep(MIN_INTERVAL).await;
         }
         std::future::pending::<()>().await;
     };
     tokio::select! {
         () = stay => {}
-        () = check_assignments(&app, &seat) => {}
+        () = check_assignments(&app, &link) => {}
         _ = leave => {}
     }
     heartbeats.leave().await;
 }
 
 /// Rejoins for a full assignment if the group's description suggests a missed one. Never returns.
-async fn check_assignments(app: &Application, seat: &Seat) {
+async fn check_assignments(app: &Application, link: &MemberLink) {
     let ids = |tasks: &BTreeMap<String, Vec<i32>>| task_set(tasks.iter());
     loop {
-        seat.must_check.notified().await;
+        link.must_check.notified().await;
         let described = app.admin.describe_streams_groups(std::slice::from_ref(&app.id)).await;
-        let member = described.into_values().flatten().flat_map(|group| group.members).find(|it| it.member_id == seat.member_id);
+        let member = described.into_values().flatten().flat_map(|group| group.members).find(|it| it.member_id == link.member_id);
         let assigned = member.map(|it| Tasks { active: ids(&it.assignment.active), standby: ids(&it.assignment.standby) });
-        let mut state = seat.state();
+        let mut state = link.state();
         if state.lost.is_none() && !state.must_rejoin && assigned != Some(state.target.clone().unwrap_or_default()) {
             state.lost = Some("a heartbeat has failed, and the member may have missed an assignment".to_owned());
-            seat.wake_member.notify_one();
+            link.wake_member.notify_one();
         }
     }
 }
@@ -189,23 +189,23 @@ impl HeartbeatProtocol for Membership {
     const WORKS_DURING_HEARTBEAT: bool = false;
     const REJOINS_AT_ONCE: bool = false;
 
-    async fn wait_outside(&mut self) -> Woken {
-        while self.seat.state().lost.is_some() {
-            self.seat.wake_heartbeats.notified().await;
+    async fn wait_to_join(&mut self) -> WakeReason {
+        while self.link.state().lost.is_some() {
+            self.link.wake_heartbeats.notified().await;
         }
-        Woken::Join
+        WakeReason::Join
     }
 
-    fn turn(&mut self) -> Turn<Tasks> {
-        let mut state = self.seat.state();
+    fn turn(&mut self) -> MemberAction<Tasks> {
+        let mut state = self.link.state();
         if std::mem::take(&mut state.must_rejoin) {
-            (self.epoch, self.told) = (0, None);
+            (self.epoch, self.reported) = (0, None);
         }
         if state.seen_at.elapsed() > self.app.config.max_poll_interval {
             tracing::warn!(application = self.app.id, "a thread was busy for longer than max.poll.interval.ms: it leaves the group");
-            return Turn::Leave;
+            return MemberAction::Leave;
         }
-        Turn::Stay { has_news: self.told.as_ref() != Some(&state.owned), subscription: state.owned.clone() }
+        MemberAction::Stay { has_changes: self.reported.as_ref() != Some(&state.owned), subscription: state.owned.clone() }
     }
 
     fn next_turn(&self, _: Instant) -> Option<Instant> {
@@ -213,7 +213,7 @@ impl HeartbeatProtocol for Membership {
     }
 
     async fn changed(&mut self) {
-        self.seat.wake_heartbeats.notified().await;
+        self.link.wake_heartbeats.notified().await;
     }
 
     fn heartbeat(&mut self, owned: Tasks) -> StreamsGroupHeartbeatRequest {
@@ -225,7 +225,7 @@ impl HeartbeatProtocol for Membership {
             warmup_tasks: Some(Vec::new()),
             ..self.request(self.epoch)
         };
-        self.told = Some(owned);
+        self.reported = Some(owned);
         if self.epoch == 0 {
             let config = &self.app.config;
             // A new tag forces a write, so a zombie coordinator cannot serve stale offsets.
@@ -243,13 +243,13 @@ impl HeartbeatProtocol for Membership {
         request
     }
 
-    fn farewell(&self) -> StreamsGroupHeartbeatRequest {
+    fn final_request(&self) -> StreamsGroupHeartbeatRequest {
         self.request(-1)
     }
 
-    fn answered(&mut self, response: StreamsGroupHeartbeatResponse) -> Heard {
+    fn answered(&mut self, response: StreamsGroupHeartbeatResponse) -> HeartbeatOutcome {
         if response.error_code != 0 {
-            (self.told, self.has_failed) = (None, true);
+            (self.reported, self.has_failed) = (None, true);
             return self.refused(ErrorCode::from_code(response.error_code), response.error_message);
         }
         self.epoch = response.member_epoch;
@@ -261,9 +261,9 @@ impl HeartbeatProtocol for Membership {
         let has_status = |code: i8| response.status.iter().flatten().any(|status| status.status_code == code);
         let is_held_up = [MISSING_SOURCE_TOPICS, MISSING_INTERNAL_TOPICS, INCORRECTLY_PARTITIONED_TOPICS].into_iter().any(has_status);
         let is_pending = is_held_up || has_status(ASSIGNMENT_DELAYED);
-        self.heed_status(&response, interval);
+        self.handle_status(&response, interval);
 
-        let mut state = self.seat.state();
+        let mut state = self.link.state();
         state.epoch = self.epoch;
         // The response is stale if the member has dropped its tasks meanwhile.
         if !state.must_rejoin {
@@ -276,21 +276,21 @@ impl HeartbeatProtocol for Membership {
             let target = Some(target).filter(|target| !is_pending || *target != Tasks::default());
             if state.target != target {
                 state.target = target;
-                self.seat.wake_member.notify_one();
+                self.link.wake_member.notify_one();
             }
         }
         if std::mem::take(&mut self.has_failed) && response.active_tasks.is_none() {
-            self.seat.must_check.notify_one();
+            self.link.must_check.notify_one();
         }
         let waits = is_pending || state.target.as_ref().is_none_or(|target| target.active.is_empty());
         self.waits_since = waits.then(|| self.waits_since.unwrap_or_else(Instant::now));
         // The pause grows with the wait, since a member may stay without tasks for good.
         let pause = self.waits_since.map_or(interval, |since| interval.min(since.elapsed() / 20));
-        Heard::Fine(pause.max(ASK_AGAIN_AFTER))
+        HeartbeatOutcome::Fine(pause.max(MIN_INTERVAL))
     }
 
     fn unanswered(&mut self, error: ClientError) -> ClientError {
-        (self.told, self.has_failed) = (None, true);
+        (self.reported, self.has_failed) = (None, true);
         if error.is_unsupported_version() {
             return ApiError::new(ErrorCode::UnsupportedVersion, Some(NOT_SUPPORTED.to_owned())).into();
         }
@@ -302,9 +302,9 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn on_lost(&mut self) {
-        (self.epoch, self.told) = (0, None);
-        self.seat.state().lost = Some("the member is no longer in the group".to_owned());
-        self.seat.wake_member.notify_one();
+        (self.epoch, self.reported) = (0, None);
+        self.link.state().lost = Some("the member is no longer in the group".to_owned());
+        self.link.wake_member.notify_one();
     }
 
     fn on_fenced(&mut self) {
@@ -335,7 +335,7 @@ impl Membership {
     fn request(&self, member_epoch: i32) -> StreamsGroupHeartbeatRequest {
         StreamsGroupHeartbeatRequest {
             group_id: self.app.id.clone(),
-            member_id: self.seat.member_id.clone(),
+            member_id: self.link.member_id.clone(),
             member_epoch,
             // A new coordinator counts from 0 again, so the same number may mean other endpoints.
             endpoint_information_epoch: if self.has_failed { -1 } else { self.endpoints_epoch },
@@ -343,25 +343,25 @@ impl Membership {
         }
     }
 
-    fn refused(&mut self, code: ErrorCode, message: Option<String>) -> Heard {
+    fn refused(&mut self, code: ErrorCode, message: Option<String>) -> HeartbeatOutcome {
         match code {
             // The group was deleted after it had expelled this member.
-            ErrorCode::GroupIdNotFound if self.epoch > 0 => Heard::Fenced,
+            ErrorCode::GroupIdNotFound if self.epoch > 0 => HeartbeatOutcome::Fenced,
             ErrorCode::GroupIdNotFound => {
                 let cause = "it is a group of consumers, or of Java's Streams with group.protocol=classic";
-                if self.has_lasted(code.code(), OTHER_GROUP_ENDS_WITHIN) {
+                if self.has_lasted(code.code(), OTHER_GROUP_TIMEOUT) {
                     let message = format!("{cause}; stop its members, or choose another application id");
-                    return Heard::Fatal(ApiError::new(code, Some(message)).into());
+                    return HeartbeatOutcome::Fatal(ApiError::new(code, Some(message)).into());
                 }
                 self.warn(format!("waiting for the members of the group to leave, because {cause}"));
-                Heard::Retry
+                HeartbeatOutcome::Retry
             }
             code => refused(code, message, &self.app.id, NOT_SUPPORTED),
         }
     }
 
     /// Ends the application for a problem that does not go away by itself.
-    fn heed_status(&mut self, response: &StreamsGroupHeartbeatResponse, interval: Duration) {
+    fn handle_status(&mut self, response: &StreamsGroupHeartbeatResponse, interval: Duration) {
         let Some(status) =
             response.status.iter().flatten().filter(|it| it.status_code != ASSIGNMENT_DELAYED).max_by_key(|it| it.status_code)
         else {
@@ -370,8 +370,8 @@ impl Membership {
             return self.warned.clear();
         };
         let (detail, code) = (&status.status_detail, i16::from(status.status_code) + 1000);
-        let (patience, advice) = match status.status_code {
-            MISSING_SOURCE_TOPICS if self.app.patterns.look_soon() => {
+        let (max_wait, advice) = match status.status_code {
+            MISSING_SOURCE_TOPICS if self.app.patterns.request_refresh() => {
                 (patterns::MISSING_FOR.max(2 * interval), "Create them, and start the application again.")
             }
             MISSING_SOURCE_TOPICS => (2 * interval, "Create them, and start the application again."),
@@ -385,7 +385,7 @@ impl Membership {
             SHUTDOWN_APPLICATION => (Duration::ZERO, "See the log of that member."),
             _ => return self.warn(detail.clone()),
         };
-        if self.has_lasted(code, patience) {
+        if self.has_lasted(code, max_wait) {
             self.app.fail(StreamsError::Cluster(format!("{} {advice}", detail.trim_end())));
         } else if status.status_code == MISSING_SOURCE_TOPICS || self.has_lasted(code, interval) {
             self.warn(format!("waiting: {detail}"));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_service::endpoint::{Failure, Observed, Pending};
+use ottla_service::endpoint::{Failure, Monitored, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_service::metrics_port::{self, Guard};
 use ottla_wire::internal::address::{Brackets, split_host_port};
@@ -76,7 +76,7 @@ fn exposition(app: &Application, format: Format) -> String {
     text.into_text()
 }
 
-impl Observed for Application {
+impl Monitored for Application {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         Box::pin(async move { exposition(self, format) })
     }

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_copy_follows_other_processes_but_does_not_fall_behind_its_own() {
+    fn backup_tracks_group_offsets_without_regressing_own_commits() {
         let root = tempfile::tempdir().expect("a directory");
         let (file, id) = (OffsetFile::open(root.path().join("offsets.json")), Uuid([1; 16]));
         file.fit(None, &[("in", id)].into(), |_| false);

@@ -14,7 +14,7 @@ use ottla_wire::internal::Collect;
 
 use super::application::Application;
 use super::fault::failed;
-use super::membership::Seat;
+use super::membership::MemberLink;
 use super::topology_change::Offsets;
 use crate::error::StreamsError;
 
@@ -40,11 +40,11 @@ async fn retried<T, F: Future<Output = Result<T, ClientError>>>(
 }
 
 /// Returns the committed offsets, once no open transaction can change them.
-pub(super) async fn committed(app: &Application, seat: &Seat, partitions: &[TopicPartition]) -> Result<Offsets, StreamsError> {
+pub(super) async fn committed(app: &Application, link: &MemberLink, partitions: &[TopicPartition]) -> Result<Offsets, StreamsError> {
     if partitions.is_empty() {
         return Ok(Offsets::new());
     }
-    let member = || Some(seat.member()).map(|member| (member.member_id, member.generation_id));
+    let member = || Some(link.member()).map(|member| (member.member_id, member.generation_id));
     let found = retried(app, None, || fetch_committed(&app.cluster, &app.id, true, &member, partitions)).await;
     found.map_err(|error| failed(format_args!("cannot read the offsets of the group {}", app.id), &error))
 }
@@ -59,9 +59,9 @@ pub(super) async fn of_group(app: &Application) -> Result<Offsets, StreamsError>
 }
 
 /// Commits outside a transaction.
-pub(super) async fn commit(app: &Application, seat: &Seat, offsets: &Offsets) -> Result<(), ClientError> {
+pub(super) async fn commit(app: &Application, link: &MemberLink, offsets: &Offsets) -> Result<(), ClientError> {
     let attempt = || async {
-        let member = seat.member();
+        let member = link.member();
         let request = OffsetCommitRequest {
             group_id: member.group_id,
             generation_id_or_member_epoch: member.generation_id,
@@ -74,7 +74,7 @@ pub(super) async fn commit(app: &Application, seat: &Seat, offsets: &Offsets) ->
         response.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|partition| {
             match ErrorCode::from_code(partition.error_code) {
                 // The response to the next heartbeat has the new epoch, or tells that the member is out.
-                code @ ErrorCode::StaleMemberEpoch if seat.state().lost.is_none() => {
+                code @ ErrorCode::StaleMemberEpoch if link.state().lost.is_none() => {
                     Err(ApiError::new(ErrorCode::CoordinatorLoadInProgress, Some(code.message().to_owned())).into())
                 }
                 _ => ApiError::check(partition.error_code, None),

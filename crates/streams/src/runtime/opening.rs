@@ -21,12 +21,12 @@ use ottla_wire::internal::Collect;
 use super::application::{Application, Mode};
 use super::config::{OffsetReset, isolation_of};
 use super::fault::failed;
-use super::membership::{Seat, Tasks};
+use super::membership::{MemberLink, Tasks};
 use super::restore::{Log, logs_of};
 use super::state::TaskState;
 use super::status::{TaskId, TaskRole};
 use super::topology_change::{self, Offsets};
-use super::work::{Input, Work};
+use super::work::{Input, OpenTask};
 use super::{internal_topics, leftovers, lost_offsets, offsets, patterns};
 use crate::byte_store::ByteStore;
 use crate::description::Changelog;
@@ -87,9 +87,9 @@ pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, Stream
 }
 
 /// The tasks that a member opens at once.
-pub(super) struct Opening {
+pub(super) struct TaskOpener {
     pub(super) app: Arc<Application>,
-    pub(super) seat: Option<Arc<Seat>>,
+    pub(super) link: Option<Arc<MemberLink>>,
     pub(super) is_global: bool,
     pub(super) tasks: Tasks,
     /// Each task's share of `statestore.memory.max.bytes`.
@@ -98,12 +98,12 @@ pub(super) struct Opening {
     pub(super) are_new: bool,
 }
 
-impl Opening {
+impl TaskOpener {
     /// Returns the tasks, which have not begun to read.
-    pub(super) async fn open(self) -> Result<Vec<Work>, StreamsError> {
+    pub(super) async fn open(self) -> Result<Vec<OpenTask>, StreamsError> {
         let app = &self.app;
-        let topics = topics(app, self.is_global, self.seat.is_some()).await?;
-        if self.seat.is_some() {
+        let topics = topics(app, self.is_global, self.link.is_some()).await?;
+        if self.link.is_some() {
             let check = || async { tokio::try_join!(leftovers::refuse(app, &[]), internal_topics::fit(app)).map(|((), found)| found) };
             app.retentions.get_or_try_init(check).await?;
             self.fit_offset_file(&topics);
@@ -120,10 +120,10 @@ impl Opening {
         }
         let inputs: Vec<TopicPartition> = works.iter().flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
         let (mut committed, mut in_group) = (Offsets::new(), Offsets::new());
-        if let Some(seat) = &self.seat {
-            committed = offsets::committed(app, seat, &inputs).await?;
+        if let Some(link) = &self.link {
+            committed = offsets::committed(app, link, &inputs).await?;
             let is_incomplete = committed.len() < inputs.len();
-            let is_latest = |work: &Work, input: &Input| self.policy(work.id, input.index, &input.partition) == OffsetReset::Latest;
+            let is_latest = |work: &OpenTask, input: &Input| self.policy(work.id, input.index, &input.partition) == OffsetReset::Latest;
             if is_incomplete {
                 in_group =
                     topology_change::spare_offsets(app).await.map_err(|error| failed("cannot read the spare group's offsets", &error))?;
@@ -136,12 +136,12 @@ impl Opening {
         }
         let logs = works.iter().flat_map(|work| &work.logs).map(|log| log.partition.clone());
         let all: Vec<TopicPartition> = inputs.into_iter().chain(logs).collect();
-        if self.seat.is_some() {
+        if self.link.is_some() {
             offsets::learn_leaders(app, &all).await?;
         }
         let each = |spec: OffsetSpec| all.iter().map(|partition| (partition.clone(), spec)).collect::<Vec<_>>();
         let firsts = app.list_offsets(each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await?;
-        let isolation = if self.seat.is_some() { IsolationLevel::ReadUncommitted } else { self.isolation() };
+        let isolation = if self.link.is_some() { IsolationLevel::ReadUncommitted } else { self.isolation() };
         let ends = app.list_offsets(each(OffsetSpec::Latest), isolation).await?;
         app.status().first_start.learn(&in_group);
         let (stored, copied) = self.stored_offsets(&works, &in_group);
@@ -169,7 +169,7 @@ impl Opening {
                     let offset = if is_active { self.reset(work.id, index, &partition, known, (first, end)).await? } else { first };
                     // Commit even for an empty partition: a second reset to the end would skip new
                     // records.
-                    let may_skip = is_active && self.seat.is_some() && self.policy(work.id, index, &partition) != OffsetReset::Earliest;
+                    let may_skip = is_active && self.link.is_some() && self.policy(work.id, index, &partition) != OffsetReset::Earliest;
                     work.must_commit |= known.is_some() || offset != first || may_skip;
                     start = OffsetAndMetadata { offset, leader_epoch: None, ..start };
                 }
@@ -183,17 +183,17 @@ impl Opening {
                 work.inputs.push(input);
             }
             for log in &mut work.logs {
-                let source = work.inputs.iter().find(|input| self.seat.is_some() && input.partition == log.partition);
+                let source = work.inputs.iter().find(|input| self.link.is_some() && input.partition == log.partition);
                 log.position = offset_in(&firsts, &log.partition);
                 log.end = source.map_or(offset_in(&ends, &log.partition), |input| input.committed.offset);
             }
         }
-        if self.seat.is_some() {
+        if self.link.is_some() {
             let active = Vec::from_iter(works.iter_mut().filter(|work| work.role != TaskRole::Standby));
             lost_offsets::warn(app, active, &in_group, &copied).await;
         }
         let epoch_ends = offsets::epoch_ends(app, &checkpoints_of(&works)).await?;
-        if self.seat.is_some() {
+        if self.link.is_some() {
             works.iter_mut().try_for_each(|work| self.use_checkpoints(std::slice::from_mut(work), &epoch_ends))?;
         } else if !self.are_new {
             // All global tables share one state.
@@ -219,7 +219,7 @@ impl Opening {
     }
 
     /// Removes the group's offsets for deleted topics, and makes their tasks commit new ones.
-    fn drop_outdated(&self, works: &mut [Work], in_group: &mut Offsets) {
+    fn drop_outdated(&self, works: &mut [OpenTask], in_group: &mut Offsets) {
         for work in works {
             for Input { partition, topic_id, .. } in &work.inputs {
                 if in_group.get(partition).is_some_and(|offset| self.app.offset_file.is_of_earlier_topic(partition, *topic_id, offset)) {
@@ -231,7 +231,7 @@ impl Opening {
     }
 
     /// Returns the offsets from the group, the local file or the host, and those only in the file.
-    fn stored_offsets(&self, works: &[Work], in_group: &Offsets) -> (Offsets, Offsets) {
+    fn stored_offsets(&self, works: &[OpenTask], in_group: &Offsets) -> (Offsets, Offsets) {
         let (mut stored, mut copied) = (Offsets::new(), Offsets::new());
         for work in works {
             for Input { index, partition, topic_id, .. } in &work.inputs {
@@ -254,7 +254,7 @@ impl Opening {
     }
 
     /// Returns a task with its state and its partitions, but without offsets.
-    async fn work(&self, id: TaskId, role: TaskRole, topics: &Metadata) -> Result<Work, StreamsError> {
+    async fn work(&self, id: TaskId, role: TaskRole, topics: &Metadata) -> Result<OpenTask, StreamsError> {
         let app = &self.app;
         let unknown = || StreamsError::Unavailable(format!("the group has assigned the task {id}, whose partitions are not known yet"));
         let subtopology = app.description().subtopologies.get(id.subtopology).ok_or_else(unknown)?;
@@ -273,17 +273,17 @@ impl Opening {
                 inputs.push(Input::new(index, TopicPartition::new(&input.name, id.partition), topic.id, OffsetAndMetadata::default(), 0));
             }
         }
-        if self.seat.is_some() && inputs.is_empty() {
+        if self.link.is_some() && inputs.is_empty() {
             return Err(unknown());
         }
         let mut logs =
-            if self.seat.is_some() || subtopology.global { logs_of(app.description(), id, role == TaskRole::Standby) } else { Vec::new() };
+            if self.link.is_some() || subtopology.global { logs_of(app.description(), id, role == TaskRole::Standby) } else { Vec::new() };
         for log in &mut logs {
             log.topic_id = topics.get(&log.partition.topic).ok_or_else(unknown)?.id;
         }
         logs.retain(|log| !log.is_source || inputs.iter().any(|input| input.partition == log.partition));
         let role = if subtopology.global { TaskRole::Global } else { role };
-        Ok(Work { id, role, task, state, inputs, logs, must_commit: false, logged: Vec::new(), unlogged: BTreeMap::new(), slice: 1 })
+        Ok(OpenTask { id, role, task, state, inputs, logs, must_commit: false, logged: Vec::new(), unlogged: BTreeMap::new(), slice: 1 })
     }
 
     /// Returns the parked state of a task, or opens its file. Another thread may still have it.
@@ -294,7 +294,7 @@ impl Opening {
                 return Ok(state);
             }
             if let Some(claim) = app.directory.claim(&id.to_string()) {
-                let (description, bytes, is_kept) = (Arc::clone(&app.plan.description), self.memory_bytes, self.seat.is_some());
+                let (description, bytes, is_kept) = (Arc::clone(&app.plan.description), self.memory_bytes, self.link.is_some());
                 let has_file = claim.path().exists();
                 let open = move || TaskState::open(description, claim, bytes, is_kept).map(Arc::new);
                 if !has_file {
@@ -353,7 +353,7 @@ impl Opening {
             OffsetReset::Earliest => first,
             OffsetReset::Latest if known.is_none() && is_younger => first,
             OffsetReset::Latest if known.is_some() && app.settings.host.is_some() => first,
-            OffsetReset::Latest if self.seat.is_none() => end,
+            OffsetReset::Latest if self.link.is_none() => end,
             OffsetReset::Latest => listed(OffsetSpec::Latest).await?,
             OffsetReset::ByDuration(age) => {
                 let time = app.clock.now_ms().saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)).max(0);
@@ -366,7 +366,7 @@ impl Opening {
         };
         if let Some(problem) = problem {
             tracing::warn!(application = app.id, "{problem}, so records may be missed: going on at {offset}");
-        } else if policy == OffsetReset::Latest && self.seat.is_some() && offset > first {
+        } else if policy == OffsetReset::Latest && self.link.is_some() && offset > first {
             tracing::warn!(application = app.id, "{partition} has no committed offset, so latest skips its records before offset {offset}");
         } else if policy == OffsetReset::Latest && is_younger && end > first {
             tracing::warn!(application = app.id, "{partition} counts as added after the first start, so latest skips none of its records");
@@ -375,21 +375,21 @@ impl Opening {
     }
 
     /// Resumes the changelogs of tasks with one state from its checkpoints, or clears that state.
-    fn use_checkpoints(&self, works: &mut [Work], epoch_ends: &Listed) -> Result<(), StreamsError> {
+    fn use_checkpoints(&self, works: &mut [OpenTask], epoch_ends: &Listed) -> Result<(), StreamsError> {
         let (app, now_ms) = (&self.app, self.app.clock.now_ms());
         let Some((state, id)) = works.first().map(|work| (Arc::clone(&work.state), work.id)) else { return Ok(()) };
         let logs = || works.iter().flat_map(|work| &work.logs);
         let mut checkpoints = state.checkpoints();
-        let misfit = checkpoints.iter().find_map(|(name, checkpoint)| match logs().find(|log: &&Log| log.name == *name) {
+        let checkpoint_problem = checkpoints.iter().find_map(|(name, checkpoint)| match logs().find(|log: &&Log| log.name == *name) {
             Some(log) => log
-                .misfit(checkpoint, epoch_ends.get(&log.partition).copied(), now_ms, &app.config)
+                .checkpoint_problem(checkpoint, epoch_ends.get(&log.partition).copied(), now_ms, &app.config)
                 .map(|why| format!("{}: it {why}", log.partition)),
             None => Some("the topology, whose stores have changed".to_owned()),
         });
         let subtopology = &app.description().subtopologies[id.subtopology];
         let is_unlogged = |store: &usize| !subtopology.global && app.description().stores[*store].changelog == Changelog::None;
-        if misfit.is_some() || subtopology.stores.iter().any(is_unlogged) {
-            misfit
+        if checkpoint_problem.is_some() || subtopology.stores.iter().any(is_unlogged) {
+            checkpoint_problem
                 .inspect(|what| tracing::warn!(application = app.id, task = %id, "discarding the local state, which does not fit {what}"));
             state.clear()?;
             checkpoints.clear();
@@ -417,7 +417,7 @@ impl Opening {
 }
 
 /// Returns the checkpointed offsets with their leader epochs, which reveal log truncation.
-fn checkpoints_of(works: &[Work]) -> Offsets {
+fn checkpoints_of(works: &[OpenTask]) -> Offsets {
     let mut offsets = Offsets::new();
     for work in works {
         let checkpoints = work.state.checkpoints();

@@ -17,13 +17,13 @@ use tokio::time::{sleep, timeout};
 
 use super::application::{Application, Mode};
 use super::fault::failed;
-use super::matched::Found;
+use super::matched::MatchSnapshot;
 use crate::description::TopicDescription;
 use crate::error::StreamsError;
 use crate::task::Task;
 
 /// The maximum interval between topic list refreshes.
-const LOOK_AFTER: Duration = Duration::from_secs(10);
+const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum refresh interval, and the backoff while waiting for other processes.
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long a missing source topic is tolerated, so that the application can drop it.
@@ -33,7 +33,7 @@ pub(super) const MISSING_FOR: Duration = Duration::from_secs(20);
 pub(super) async fn start(app: &Application) -> Result<(), StreamsError> {
     let (description, mut warned) = (app.description(), BTreeSet::new());
     loop {
-        let found = look(app).await?;
+        let found = list_matches(app).await?;
         let mut must_wait = false;
         for (input, _) in description.patterns().filter(|(input, _)| !found.matched.values().any(|matched| matched == input)) {
             let has_named = description.subtopologies[input.0].inputs.iter().any(TopicDescription::is_fixed);
@@ -62,7 +62,7 @@ pub(super) async fn await_change(app: &Application) -> Result<(), StreamsError> 
     }
     loop {
         pause(app).await;
-        let found = look(app).await?;
+        let found = list_matches(app).await?;
         let mut known = app.patterns.found();
         if app.mode == Mode::Alone {
             if let Some(topic) = known.matched.keys().find(|topic| !found.matched.contains_key(*topic)) {
@@ -77,12 +77,12 @@ pub(super) async fn await_change(app: &Application) -> Result<(), StreamsError> 
 
 async fn pause(app: &Application) {
     sleep(PAUSE).await;
-    let interval = LOOK_AFTER.min(app.config.input.millis("metadata.max.age.ms"));
-    drop(timeout(interval.saturating_sub(PAUSE), app.patterns.must_look.notified()).await);
+    let interval = MAX_REFRESH_INTERVAL.min(app.config.input.millis("metadata.max.age.ms"));
+    drop(timeout(interval.saturating_sub(PAUSE), app.patterns.needs_refresh.notified()).await);
 }
 
 /// Lists the topics, and tries again while the brokers cannot be reached.
-async fn look(app: &Application) -> Result<Found, StreamsError> {
+async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> {
     let response = loop {
         match app.cluster.refresh(Topics::All, AutoCreate::Never).await.map_err(|error| failed("cannot list the topics", &error)) {
             Err(StreamsError::Unavailable(reason)) => tracing::warn!(application = app.id, "{reason}"),
@@ -90,7 +90,7 @@ async fn look(app: &Application) -> Result<Found, StreamsError> {
         }
         pause(app).await;
     };
-    let mut found = Found::default();
+    let mut found = MatchSnapshot::default();
     for topic in response.topics {
         let Some(name) = topic.name else { continue };
         found.matched.extend(app.description().matching(&name)?.map(|input| (name.clone(), input)));
@@ -156,7 +156,7 @@ pub(super) async fn wait_for_others(app: &Application, theirs: BTreeSet<String>)
     if app.description().patterns().next().is_none() {
         return false;
     }
-    app.patterns.look_soon();
+    app.patterns.request_refresh();
     let ours: BTreeSet<String> = group_topology(app).subtopologies.into_iter().flat_map(|part| part.source_topics).collect_set();
     if ours == theirs || !ours.symmetric_difference(&theirs).all(|topic| app.description().is_matched(topic)) {
         // The others may have replaced the group since it refused this member.

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use ottla_client::internal::{Batches, PartitionReader, Taken};
+use ottla_client::internal::{Batches, PartitionReader, PartitionPoll};
 use ottla_client::{ConsumerRecord, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 
@@ -91,7 +91,7 @@ impl Log {
 
     /// Returns why state with this checkpoint cannot be brought up to date. The log starts at
     /// `position`, and the checkpoint's leader epoch ends at `epoch_end` if the log has had it.
-    pub(super) fn misfit(&self, checkpoint: &Checkpoint, epoch_end: Option<i64>, now_ms: i64, config: &Config) -> Option<&'static str> {
+    pub(super) fn checkpoint_problem(&self, checkpoint: &Checkpoint, epoch_end: Option<i64>, now_ms: i64, config: &Config) -> Option<&'static str> {
         // A transaction's checkpoint points at its commit marker, which need not be restored.
         let needed = checkpoint.offset + i64::from(config.exactly_once && !self.is_source);
         let age = Duration::from_millis(now_ms.saturating_sub(checkpoint.at_ms).max(0).unsigned_abs());
@@ -124,8 +124,8 @@ impl Log {
         let (mut first, mut batches) = match self.ahead.take() {
             Some((record, batches)) => (Some(record), batches),
             None => match reader.take(&self.partition) {
-                Taken::Batches(batches) => (None, batches),
-                Taken::Nothing { .. } => return Ok(false),
+                PartitionPoll::Batches(batches) => (None, batches),
+                PartitionPoll::Nothing { .. } => return Ok(false),
             },
         };
         if follows && !self.is_source {

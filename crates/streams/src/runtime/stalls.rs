@@ -7,9 +7,9 @@ use ottla_wire::common::uuid::Uuid;
 use tokio::time::Instant;
 
 /// A write, a commit or a series of restarts that takes longer is a stall.
-pub(super) const WRITE_PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const WRITE_STALL_TIME: Duration = Duration::from_secs(5);
 /// A lagging task without progress, or a thread without an assignment, stalls after this time.
-pub(super) const TASK_PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const TASK_STALL_TIME: Duration = Duration::from_secs(30);
 
 /// A thread's consecutive restarts.
 #[derive(Clone)]
@@ -45,7 +45,7 @@ impl Stalls {
     pub(super) fn cause<'a>(&self, mut restarts: impl Iterator<Item = &'a Restarts>) -> Option<String> {
         // A thread that has stopped failing may need a long restore before its next commit.
         let keeps_failing =
-            restarts.find(|it| it.count > 1 && it.since.elapsed() >= WRITE_PATIENCE && it.last_at.elapsed() < TASK_PATIENCE);
+            restarts.find(|it| it.count > 1 && it.since.elapsed() >= WRITE_STALL_TIME && it.last_at.elapsed() < TASK_STALL_TIME);
         let restarting = || keeps_failing.map(|restarts| format!("a thread keeps starting over: {}", restarts.reason));
         self.of_threads.values().next().cloned().or_else(restarting).or_else(|| self.of_inputs.clone())
     }

@@ -38,7 +38,7 @@ pub(super) type Checkpoints = BTreeMap<String, Checkpoint>;
 
 pub(super) struct StateFile(Database);
 
-pub(super) struct Change(WriteTransaction);
+pub(super) struct FileTransaction(WriteTransaction);
 
 impl StateFile {
     /// Opens a file after checking all its pages, because redb trusts what it reads later.
@@ -65,12 +65,12 @@ impl StateFile {
         }
     }
 
-    pub(super) fn change(&self) -> FileResult<Change> {
-        Ok(Change(self.0.begin_write()?))
+    pub(super) fn change(&self) -> FileResult<FileTransaction> {
+        Ok(FileTransaction(self.0.begin_write()?))
     }
 }
 
-impl Change {
+impl FileTransaction {
     /// Writes what `sorted` passes to its argument, in ascending order of the keys.
     pub(super) fn write(&self, store: &str, sorted: impl FnOnce(&mut Visit<'_>) -> io::Result<()>) -> FileResult<()> {
         let mut table = self.0.open_table(TableDefinition::<Bytes, Bytes>::new(&table_name(store)))?;

@@ -48,11 +48,11 @@ impl TopicRules {
     }
 
     /// Returns why the topic would refuse a record. Only a broker can judge a compressed size.
-    pub(super) fn check(&self, record: &ProducerRecord<'_>, now_ms: i64, is_compressed: bool) -> Option<Refusal> {
+    pub(super) fn check(&self, record: &ProducerRecord<'_>, now_ms: i64, is_compressed: bool) -> Option<Rejection> {
         let timestamp = record.timestamp.unwrap_or(now_ms);
         let too_far = |side: &str, key: &str, limit_ms: i64| {
             let cause = format!("Its timestamp {timestamp} is more than {limit_ms} ms {side} the clock. Raise the topic's {key}.");
-            Some(Refusal { flaw: Flaw::Time, cause })
+            Some(Rejection { flaw: Violation::Time, cause })
         };
         if timestamp.saturating_sub(now_ms) > self.max_ahead_ms {
             return too_far("ahead of", MAX_AHEAD, self.max_ahead_ms);
@@ -62,16 +62,16 @@ impl TopicRules {
         }
         if self.needs_key && record.key.is_none() {
             let cause = format!("The topic is compacted: give the record a key, or change the topic's {CLEANUP_POLICY}.");
-            return Some(Refusal { flaw: Flaw::Key, cause });
+            return Some(Rejection { flaw: Violation::Key, cause });
         }
         let size = BATCH_OVERHEAD + record_size(0, 0, record.key, record.value, record.headers);
         (size > self.max_bytes && !is_compressed)
-            .then(|| Refusal { flaw: Flaw::Size, cause: format!("It has {size} bytes, and the topic's {MAX_SIZE} is {}.", self.max_bytes) })
+            .then(|| Rejection { flaw: Violation::Size, cause: format!("It has {size} bytes, and the topic's {MAX_SIZE} is {}.", self.max_bytes) })
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flaw {
+pub(super) enum Violation {
     Size,
     Time,
     Key,
@@ -79,28 +79,28 @@ pub(super) enum Flaw {
     Content,
 }
 
-pub(super) struct Refusal {
-    pub(super) flaw: Flaw,
+pub(super) struct Rejection {
+    pub(super) flaw: Violation,
     pub(super) cause: String,
 }
 
-impl Refusal {
+impl Rejection {
     /// Returns `None` unless the broker rejected this specific record. The producer splits an
     /// oversized batch down to a single record.
-    pub(super) fn of_broker(error: &ClientError) -> Option<Refusal> {
+    pub(super) fn of_broker(error: &ClientError) -> Option<Rejection> {
         let ClientError::Api(refusal) = error else { return None };
         let said = refusal.message().trim_end_matches('.');
         let flaw = match refusal.code {
-            ErrorCode::MessageTooLarge => Flaw::Size,
-            ErrorCode::InvalidTimestamp => Flaw::Time,
+            ErrorCode::MessageTooLarge => Violation::Size,
+            ErrorCode::InvalidTimestamp => Violation::Time,
             ErrorCode::InvalidRecord if said.contains(BESIDE_INVALID_RECORD) => return None,
             // Per-record errors have a message but no error code of their own.
-            ErrorCode::InvalidRecord if said.starts_with("Timestamp ") => Flaw::Time,
-            ErrorCode::InvalidRecord => Flaw::Content,
+            ErrorCode::InvalidRecord if said.starts_with("Timestamp ") => Violation::Time,
+            ErrorCode::InvalidRecord => Violation::Content,
             _ => return None,
         };
-        let cure = if flaw == Flaw::Time { format!(" Raise the topic's {MAX_AHEAD} or {MAX_BEHIND}.") } else { String::new() };
-        Some(Refusal { flaw, cause: format!("The broker says: {said}.{cure}") })
+        let suggested_fix = if flaw == Violation::Time { format!(" Raise the topic's {MAX_AHEAD} or {MAX_BEHIND}.") } else { String::new() };
+        Some(Rejection { flaw, cause: format!("The broker says: {said}.{suggested_fix}") })
     }
 
     /// Returns the error that names the topic, the record's key, the cause and the fix.
@@ -111,12 +111,12 @@ impl Refusal {
             format!("with the key {text}{more}")
         });
         let cause = &self.cause;
-        let (code, message) = if self.flaw == Flaw::Size {
+        let (code, message) = if self.flaw == Violation::Size {
             let limit = if is_internal { "topic.max.message.bytes" } else { "the topic's max.message.bytes" };
-            let cure = format!("Raise max.request.size and {limit}, and start the application again.");
-            (ErrorCode::MessageTooLarge, format!("the record {which} is too large for {topic}. {cause} {cure}"))
+            let suggested_fix = format!("Raise max.request.size and {limit}, and start the application again.");
+            (ErrorCode::MessageTooLarge, format!("the record {which} is too large for {topic}. {cause} {suggested_fix}"))
         } else {
-            let code = if self.flaw == Flaw::Time { ErrorCode::InvalidTimestamp } else { ErrorCode::InvalidRecord };
+            let code = if self.flaw == Violation::Time { ErrorCode::InvalidTimestamp } else { ErrorCode::InvalidRecord };
             (code, format!("{topic} refuses the record {which}. {cause}"))
         };
         ApiError::new(code, Some(message)).into()
@@ -124,7 +124,7 @@ impl Refusal {
 }
 
 /// Whether an error was caused by a rejected record, possibly another one.
-pub(super) fn follows_refusal(error: &ClientError) -> bool {
+pub(super) fn caused_by_rejection(error: &ClientError) -> bool {
     matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::InvalidTimestamp | ErrorCode::InvalidRecord))
 }
 
@@ -132,7 +132,7 @@ pub(super) fn follows_refusal(error: &ClientError) -> bool {
 mod tests {
     use super::*;
 
-    fn flaw(configs: &[(&str, &str)], timestamp: i64) -> Option<Flaw> {
+    fn flaw(configs: &[(&str, &str)], timestamp: i64) -> Option<Violation> {
         let rules = TopicRules::of(&configs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect());
         rules.check(&ProducerRecord { timestamp: Some(timestamp), ..Default::default() }, 1000, false).map(|refusal| refusal.flaw)
     }
@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn a_time_is_refused_only_beyond_a_limit_that_the_topic_applies() {
         let limits = [(MAX_AHEAD, "10"), (MAX_BEHIND, "20"), (TIMESTAMP_TYPE, "LogAppendTime")];
-        assert_eq!([979, 980, 1010, 1011].map(|time| flaw(&limits[..2], time)), [Some(Flaw::Time), None, None, Some(Flaw::Time)]);
+        assert_eq!([979, 980, 1010, 1011].map(|time| flaw(&limits[..2], time)), [Some(Violation::Time), None, None, Some(Violation::Time)]);
         assert_eq!([0, i64::MAX].map(|time| flaw(&limits, time)), [None, None]);
         assert_eq!([0, i64::MAX].map(|time| flaw(&[], time)), [None, None]);
     }

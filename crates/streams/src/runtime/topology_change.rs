@@ -49,7 +49,7 @@ async fn delete(admin: &Admin, group: &str) -> Result<(), ClientError> {
 
 /// Recreates the empty group with its offsets but no topology, so that the caller can rejoin.
 /// `is_sure` means that the join was rejected twice.
-pub(super) async fn make_room(app: &Application, is_sure: bool) -> Result<(), StreamsError> {
+pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<(), StreamsError> {
     let Ok(_one_thread_at_a_time) = app.changing_topology.try_lock() else {
         drop(app.changing_topology.lock().await);
         return Ok(());

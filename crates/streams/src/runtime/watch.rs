@@ -15,16 +15,16 @@ use tokio::time::{Instant, sleep, timeout};
 use super::application::{Application, Mode};
 use super::config::isolation_of;
 use super::fault::failed;
-use super::stalls::{TASK_PATIENCE, WRITE_PATIENCE};
+use super::stalls::{TASK_STALL_TIME, WRITE_STALL_TIME};
 use super::status::{StreamsState, TaskId, TaskRole, TaskStatus};
 use crate::error::StreamsError;
 
 /// The interval and timeout for diagnosing a blocked write.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-const LOOK_WITHIN: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the brokers are asked for the ends of the inputs, and how long they may take.
 const ENDS_INTERVAL: Duration = Duration::from_secs(5);
-const ENDS_WITHIN: Duration = Duration::from_secs(10);
+const ENDS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs a thread's write or commit, and reports it as a stall if it takes long. Fails if a topic
 /// was deleted under it, for which the producer would wait until `delivery.timeout.ms`.
@@ -53,13 +53,13 @@ pub(super) async fn watched<T>(
 async fn watch_write(app: &Application, thread: usize, what: &str, reported: &mut Option<String>) -> StreamsError {
     let began = Instant::now();
     loop {
-        sleep(LOOK_INTERVAL).await;
-        let cause = match Box::pin(hindrance(app, thread)).await {
+        sleep(PROBE_INTERVAL).await;
+        let cause = match Box::pin(diagnose_outputs(app, thread)).await {
             Ok(cause) => cause,
             Err(deleted) => return deleted,
         };
-        if began.elapsed() >= WRITE_PATIENCE && reported.as_ref() != Some(&cause) {
-            let stall = format!("{what} has been waiting for more than {} s: {cause}", WRITE_PATIENCE.as_secs());
+        if began.elapsed() >= WRITE_STALL_TIME && reported.as_ref() != Some(&cause) {
+            let stall = format!("{what} has been waiting for more than {} s: {cause}", WRITE_STALL_TIME.as_secs());
             tracing::warn!(application = app.id, thread, "{stall}");
             app.status().stalls.of_threads.insert(thread, stall);
             *reported = Some(cause);
@@ -68,10 +68,10 @@ async fn watch_write(app: &Application, thread: usize, what: &str, reported: &mu
 }
 
 /// Diagnoses a thread's output topics from broker metadata. Fails if one was deleted.
-async fn hindrance(app: &Application, thread: usize) -> Result<String, StreamsError> {
+async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, StreamsError> {
     let outputs = app.status().stalls.outputs.get(&thread).cloned().unwrap_or_default();
     let names = Vec::from_iter(outputs.keys().cloned());
-    let response = match timeout(LOOK_WITHIN, app.cluster.refresh(Topics::Named(&names), AutoCreate::Never)).await {
+    let response = match timeout(PROBE_TIMEOUT, app.cluster.refresh(Topics::Named(&names), AutoCreate::Never)).await {
         Ok(Ok(response)) => response,
         Ok(Err(error)) => return Ok(failed("no broker answers", &error).to_string()),
         Err(_) => return Ok("no broker answers".to_owned()),
@@ -114,26 +114,26 @@ pub(super) async fn watch_inputs(app: Arc<Application>) {
     if app.mode == Mode::UntilEnd {
         return;
     }
-    let (mut standstills, mut unassigned_since) = (Standstills::default(), None);
+    let (mut standstills, mut unassigned_since) = (StallTracker::default(), None);
     let idle = Duration::from_millis(app.settings.max_task_idle_ms.max(0).unsigned_abs());
-    let patience = (TASK_PATIENCE + app.config.commit_interval).saturating_add(idle);
+    let threshold = (TASK_STALL_TIME + app.config.commit_interval).saturating_add(idle);
     loop {
         sleep(ENDS_INTERVAL).await;
         let unlisted = learn_ends(&app).await.err().map(|error| error.to_string());
 
         let is_unassigned = *app.state.borrow() == StreamsState::Rebalancing;
         unassigned_since = is_unassigned.then(|| unassigned_since.unwrap_or_else(Instant::now));
-        let unassigned = unassigned_since.filter(|since| since.elapsed() >= TASK_PATIENCE).map(|_| {
+        let unassigned = unassigned_since.filter(|since| since.elapsed() >= TASK_STALL_TIME).map(|_| {
             let warning = app.status().stalls.group_warning.as_ref().map(|warning| format!(": {warning}")).unwrap_or_default();
-            format!("the group has given a thread no assignment for {} s{warning}", TASK_PATIENCE.as_secs())
+            format!("the group has given a thread no assignment for {} s{warning}", TASK_STALL_TIME.as_secs())
         });
 
         let mut tasks = app.status().tasks(true);
         tasks.retain(|task| should_advance(&app, task));
-        let stuck = standstills.longest(&tasks, Instant::now(), patience).map(|task| {
+        let stuck = standstills.longest(&tasks, Instant::now(), threshold).map(|task| {
             let work = if task.role == TaskRole::Restoring { "restored" } else { "committed" };
             let behind = Vec::from_iter(task.inputs.iter().filter(|it| it.offset < it.end_offset).map(|it| it.topic.as_str()));
-            format!("the task {} has {work} nothing for {} s, although it is behind in {}", task.id, patience.as_secs(), behind.join(", "))
+            format!("the task {} has {work} nothing for {} s, although it is behind in {}", task.id, threshold.as_secs(), behind.join(", "))
         });
 
         let stall = unlisted.or(unassigned).or(stuck);
@@ -158,7 +158,7 @@ fn should_advance(app: &Application, task: &TaskStatus) -> bool {
 
 /// Fetches the end offsets of the inputs of all processing tasks.
 async fn learn_ends(app: &Application) -> Result<(), StreamsError> {
-    let admin = Admin::new(app.cluster.until(Instant::now() + ENDS_WITHIN));
+    let admin = Admin::new(app.cluster.until(Instant::now() + ENDS_TIMEOUT));
     let (tasks, mut ends) = (app.status().tasks(true), BTreeMap::new());
     let mut outcome = Ok(());
     for (role, config) in [(TaskRole::Active, &app.config.input), (TaskRole::Global, &app.config.global)] {
@@ -184,7 +184,7 @@ async fn learn_ends(app: &Application) -> Result<(), StreamsError> {
     outcome
 }
 
-/// A timeout is left out, since it would name the admin client's limit and not [`ENDS_WITHIN`].
+/// A timeout is left out, since it would name the admin client's limit and not [`ENDS_TIMEOUT`].
 fn unknown_end(partition: &TopicPartition, error: ClientError) -> StreamsError {
     let what = format!("no broker returned the end offset of {partition}");
     match error {
@@ -196,18 +196,18 @@ fn unknown_end(partition: &TopicPartition, error: ClientError) -> StreamsError {
 
 /// The tasks that have a lag: the sum of each one's offsets, and since when it has been the same.
 #[derive(Default)]
-struct Standstills(BTreeMap<TaskId, (i64, Instant)>);
+struct StallTracker(BTreeMap<TaskId, (i64, Instant)>);
 
-impl Standstills {
+impl StallTracker {
     /// Updates the tracked progress, and returns a task that has been stalled for too long.
-    fn longest<'a>(&mut self, tasks: &'a [TaskStatus], now: Instant, patience: Duration) -> Option<&'a TaskStatus> {
+    fn longest<'a>(&mut self, tasks: &'a [TaskStatus], now: Instant, threshold: Duration) -> Option<&'a TaskStatus> {
         let before = std::mem::take(&mut self.0);
         for task in tasks.iter().filter(|task| task.lag() > 0) {
             let place = task.inputs.iter().map(|input| input.offset).sum();
             let since = before.get(&task.id).filter(|(known, _)| *known == place).map_or(now, |(_, since)| *since);
             self.0.insert(task.id, (place, since));
         }
-        let (id, _) = self.0.iter().filter(|(_, (_, since))| now - *since >= patience).min_by_key(|(_, (_, since))| *since)?;
+        let (id, _) = self.0.iter().filter(|(_, (_, since))| now - *since >= threshold).min_by_key(|(_, (_, since))| *since)?;
         tasks.iter().find(|task| task.id == *id)
     }
 }
@@ -218,12 +218,12 @@ mod tests {
     use crate::runtime::status::InputStatus;
 
     #[test]
-    fn a_task_stands_still_only_while_it_has_a_lag_and_no_input_moves() {
-        let (mut standstills, start) = (Standstills::default(), Instant::now());
+    fn task_stalls_only_with_lag_and_no_progress() {
+        let (mut standstills, start) = (StallTracker::default(), Instant::now());
         let mut is_stuck = |seconds: u64, offsets: [i64; 2]| {
             let inputs = offsets.map(|offset| InputStatus { topic: "t".to_owned(), offset, end_offset: 9 }).into();
             let task = TaskStatus { id: TaskId::new(0, 0), role: TaskRole::Active, inputs, stream_time: None, warnings: Vec::new() };
-            standstills.longest(&[task], start + Duration::from_secs(seconds), TASK_PATIENCE).is_some()
+            standstills.longest(&[task], start + Duration::from_secs(seconds), TASK_STALL_TIME).is_some()
         };
         let looks = [(0, [0, 0]), (29, [0, 0]), (30, [0, 0]), (60, [0, 1]), (90, [0, 1]), (120, [9, 9]), (150, [9, 9])];
         assert_eq!(looks.map(|(seconds, offsets)| is_stuck(seconds, offsets)), [false, false, true, false, true, false, false]);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ottla_client::TopicPartition;
 use ottla_client::consumer::OffsetAndMetadata;
-use ottla_client::internal::{Batches, PartitionReader, Taken};
+use ottla_client::internal::{Batches, PartitionReader, PartitionPoll};
 use ottla_client::producer::Delivery;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::{RecordHeader, RecordRef};
@@ -77,12 +77,12 @@ impl Input {
             let batches = match &mut self.batches {
                 Some(batches) => batches,
                 none => match reader.take(&self.partition) {
-                    Taken::Batches(batches) => {
+                    PartitionPoll::Batches(batches) => {
                         self.end = batches.end_offset.unwrap_or(self.end);
                         has_taken = true;
                         none.insert(batches)
                     }
-                    Taken::Nothing { lag } => {
+                    PartitionPoll::Nothing { lag } => {
                         task.set_lag(self.index, lag);
                         return Ok(has_taken);
                     }
@@ -117,7 +117,7 @@ fn headers_of(record: &RecordRef<'_>) -> Headers {
     (record.header_count() > 0).then(|| record.headers().map(copy).collect())
 }
 
-pub(super) struct Work {
+pub(super) struct OpenTask {
     pub(super) id: TaskId,
     pub(super) role: TaskRole,
     pub(super) task: Task,
@@ -134,7 +134,7 @@ pub(super) struct Work {
     pub(super) slice: usize,
 }
 
-impl Work {
+impl OpenTask {
     pub(super) fn is_running(&self) -> bool {
         matches!(self.role, TaskRole::Active | TaskRole::Global)
     }

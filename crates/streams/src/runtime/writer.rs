@@ -20,45 +20,45 @@ use std::time::Duration;
 use ottla_client::cluster::AutoCreate;
 use ottla_client::pool::Use;
 use ottla_client::{ClientConfig, ClientError, ErrorCode, Producer};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, record_size};
 
-use self::journal::{Entry, Fate, Journal};
+use self::journal::{Entry, SendState, Journal};
 use super::application::Application;
 use super::config::Properties;
 use super::fault::failed;
-use super::membership::Seat;
+use super::membership::MemberLink;
 use super::status::TaskId;
-use super::topic_rules::{Flaw, Refusal, TopicRules};
+use super::topic_rules::{Violation, Rejection, TopicRules};
 use super::topology_change::Offsets;
-use super::work::Work;
+use super::work::OpenTask;
 use super::{internal_topics, offsets};
 use crate::description::{Changelog, StoreKind};
 use crate::error::StreamsError;
 use crate::record::{Destination, Origin, Output, Outputs};
 
 /// How long a writer that is closed may take to abort its transaction.
-const CLOSE_WITHIN: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The end and the start that follow a session's key in its changelog.
 const SESSION_BYTES: usize = 16;
 /// The journal size that forces a commit or flush, so that it can be emptied.
 const JOURNAL_BYTES: usize = 16 << 20;
 
-type Tasks = BTreeMap<TaskId, Work>;
+type Tasks = BTreeMap<TaskId, OpenTask>;
 /// The result of a producer call. An error includes the operation that failed.
 type Attempt = Result<(), (String, ClientError)>;
 /// The undelivered records, by journal index.
 type Failures = Vec<(usize, ClientError)>;
 
-struct Target {
+struct OutputTopic {
     destination: Destination,
     name: String,
     is_internal: bool,
     rules: TopicRules,
 }
 
-impl Target {
+impl OutputTopic {
     /// Fetches the topic's configs. Returns false if they are unavailable.
     async fn read_rules(&mut self, app: &Application) -> bool {
         let configs = internal_topics::configs_for_writing(app, &self.name, self.is_internal).await;
@@ -68,7 +68,7 @@ impl Target {
 
     /// Handles a rejected record: an output is skipped if its handler allows, a dead-letter record
     /// loses the offending part, and anything else is an error.
-    fn refuse(&self, work: &mut Work, entry: &mut Entry, output: &Output<'_>, refusal: &Refusal) -> Result<(), StreamsError> {
+    fn refuse(&self, work: &mut OpenTask, entry: &mut Entry, output: &Output<'_>, refusal: &Rejection) -> Result<(), StreamsError> {
         let (topic, error) = (&self.name, refusal.error(&self.name, self.is_internal, output.key));
         let Origin { topic: source, offset } = output.origin;
         let origin = match offset {
@@ -77,14 +77,14 @@ impl Target {
         };
         match output.destination {
             Destination::DeadLetters if entry.drop_flawed_part(refusal.flaw) => {
-                if refusal.flaw != Flaw::Time {
-                    tracing::warn!("the dead letter{origin} goes to {topic} without its value. {}", inert::line(&refusal.cause));
+                if refusal.flaw != Violation::Time {
+                    tracing::warn!("the dead letter{origin} goes to {topic} without its value. {}", escape::line(&refusal.cause));
                 }
                 Ok(())
             }
             Destination::DeadLetters | Destination::Changelog(_) => Err(failed(format_args!("cannot write to {topic}{origin}"), &error)),
             _ => {
-                entry.fate = Fate::Skipped;
+                entry.state = SendState::Skipped;
                 work.task.refused(topic, output, error.into())
             }
         }
@@ -99,7 +99,7 @@ pub(super) struct Writer {
     /// `None` without transactions.
     transactional_id: Option<String>,
     is_in_transaction: bool,
-    topics: Vec<Target>,
+    topics: Vec<OutputTopic>,
     journal: Journal,
     failures: Arc<Mutex<Failures>>,
     /// The tasks whose production handler ran after a send, and may have added dead-letter records.
@@ -110,8 +110,8 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Only a member of the group has transactions, since each is committed with its offsets.
-    pub(super) async fn start(app: &Arc<Application>, thread: usize, seat: Option<&Seat>) -> Result<Writer, StreamsError> {
-        let is_transactional = app.config.exactly_once && seat.is_some();
+    pub(super) async fn start(app: &Arc<Application>, thread: usize, link: Option<&MemberLink>) -> Result<Writer, StreamsError> {
+        let is_transactional = app.config.exactly_once && link.is_some();
         let transactional_id = is_transactional.then(|| format!("{}-{}-{thread}", app.id, app.directory.process_id));
         let mut config = ClientConfig::clone(&app.config.producer);
         if let Some(id) = &transactional_id {
@@ -173,7 +173,7 @@ impl Writer {
         while let Some(work) = tasks.get_mut(&id)
             && work.task.outputs().len() > 0
         {
-            let spare = if work.task.is_behind() { self.journal.spares.pop() } else { None };
+            let spare = if work.task.is_behind() { self.journal.buffer_pool.pop() } else { None };
             let outputs = std::mem::replace(work.task.outputs(), spare.unwrap_or_default());
             for output in outputs.iter().filter(|_| !has_transactions) {
                 if let Destination::Changelog(store) = output.destination {
@@ -230,7 +230,7 @@ impl Writer {
     /// no duplicates. Returns the journal entries of the valid ones.
     async fn admit(
         &mut self,
-        work: &mut Work,
+        work: &mut OpenTask,
         outputs: &Outputs,
         goes: &(dyn Fn(Destination) -> bool + Sync),
     ) -> Result<Vec<Entry>, StreamsError> {
@@ -262,9 +262,9 @@ impl Writer {
                 }
             };
             let (place, partition) = ((self.journal.parts.len(), index), output.partition(partitions));
-            let mut entry = Entry { place, target, partition, fate: Fate::Unsent, has_own_time: true, has_own_value: true };
-            while entry.fate == Fate::Unsent
-                && let Some(refusal) = self.foresee(&entry, &output, now_ms)
+            let mut entry = Entry { place, target, partition, state: SendState::Unsent, has_own_time: true, has_own_value: true };
+            while entry.state == SendState::Unsent
+                && let Some(refusal) = self.precheck(&entry, &output, now_ms)
             {
                 if renewed.insert(target) {
                     // The limit may have been raised since.
@@ -274,7 +274,7 @@ impl Writer {
                     self.topics[target].refuse(work, &mut entry, &output, &refusal)?;
                 }
             }
-            if entry.fate == Fate::Unsent {
+            if entry.state == SendState::Unsent {
                 entries.push(entry);
             }
         }
@@ -282,12 +282,12 @@ impl Writer {
     }
 
     /// Predicts whether the producer or the topic would reject a record.
-    fn foresee(&self, entry: &Entry, output: &Output<'_>, now_ms: i64) -> Option<Refusal> {
+    fn precheck(&self, entry: &Entry, output: &Output<'_>, now_ms: i64) -> Option<Rejection> {
         let target = &self.topics[entry.target];
         let record = entry.record(&target.name, output);
         match self.producer.check_size(&record) {
             Ok(()) => target.rules.check(&record, now_ms, self.is_compressed),
-            Err(error) => Some(Refusal { flaw: Flaw::Size, cause: error.to_string() }),
+            Err(error) => Some(Rejection { flaw: Violation::Size, cause: error.to_string() }),
         }
     }
 
@@ -295,7 +295,7 @@ impl Writer {
     async fn hand_over(&mut self, tasks: &mut Tasks, range: Range<usize>) -> Attempt {
         for at in range {
             let entry = self.journal.entries[at];
-            if entry.fate != Fate::Unsent {
+            if entry.state != SendState::Unsent {
                 continue;
             }
             self.begin().map_err(|error| ("cannot begin a transaction".to_owned(), error))?;
@@ -310,7 +310,7 @@ impl Writer {
                     None => work.logged.push((store, delivery)),
                 }
             }
-            self.journal.entries[at].fate = Fate::Sent;
+            self.journal.entries[at].state = SendState::Sent;
         }
         Ok(())
     }
@@ -343,18 +343,18 @@ impl Writer {
         let topic = app.cluster.topic(name, if must_exist { AutoCreate::Never } else { AutoCreate::Allowed }).await;
         let topic = topic.map_err(|error| match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) if !is_internal => {
-                let cure = match policy {
+                let suggested_fix = match policy {
                     Some(policy) => format!("create it with as many partitions as it had, and with cleanup.policy={policy}"),
                     None => "create it, and start the application again".to_owned(),
                 };
-                StreamsError::Cluster(format!("the output topic {name} does not exist; {cure}"))
+                StreamsError::Cluster(format!("the output topic {name} does not exist; {suggested_fix}"))
             }
             Some(ErrorCode::UnknownTopicOrPartition) => StreamsError::Unavailable(format!("the internal topic {name} does not exist")),
             _ => failed(format_args!("cannot write to {name}"), &error),
         })?;
         if index == self.topics.len() {
             app.status().stalls.note_output(self.thread, name, Some(topic.id));
-            let mut target = Target { destination, name: name.to_owned(), is_internal, rules: TopicRules::of(&Properties::new()) };
+            let mut target = OutputTopic { destination, name: name.to_owned(), is_internal, rules: TopicRules::of(&Properties::new()) };
             target.read_rules(app).await;
             self.topics.push(target);
         }
@@ -362,14 +362,14 @@ impl Writer {
     }
 
     /// Commits everything sent, with the offsets if there is a group.
-    pub(super) async fn commit(&mut self, tasks: &mut Tasks, group: Option<(&Seat, &Offsets)>) -> Result<(), StreamsError> {
+    pub(super) async fn commit(&mut self, tasks: &mut Tasks, group: Option<(&MemberLink, &Offsets)>) -> Result<(), StreamsError> {
         loop {
             while let Some(id) = self.asked.pop_first() {
                 self.send(tasks, id, &|_| false).await?;
             }
             let attempt = match group {
-                Some((seat, offsets)) if self.transactional_id.is_some() => {
-                    self.commit_transaction(seat, offsets).await.map_err(|error| ("cannot commit".to_owned(), error))
+                Some((link, offsets)) if self.transactional_id.is_some() => {
+                    self.commit_transaction(link, offsets).await.map_err(|error| ("cannot commit".to_owned(), error))
                 }
                 _ => {
                     self.producer.flush().await;
@@ -383,16 +383,16 @@ impl Writer {
         }
         self.empty_journal(tasks);
         match group {
-            Some((seat, offsets)) if self.transactional_id.is_none() => {
-                offsets::commit(&self.app, seat, offsets).await.map_err(|error| failed("cannot commit", &error))
+            Some((link, offsets)) if self.transactional_id.is_none() => {
+                offsets::commit(&self.app, link, offsets).await.map_err(|error| failed("cannot commit", &error))
             }
             _ => Ok(()),
         }
     }
 
-    async fn commit_transaction(&mut self, seat: &Seat, offsets: &Offsets) -> Result<(), ClientError> {
+    async fn commit_transaction(&mut self, link: &MemberLink, offsets: &Offsets) -> Result<(), ClientError> {
         self.begin()?;
-        self.producer.send_offsets_to_transaction(offsets, &seat.member()).await?;
+        self.producer.send_offsets_to_transaction(offsets, &link.member()).await?;
         self.producer.commit_transaction().await?;
         self.is_in_transaction = false;
         Ok(())
@@ -429,7 +429,7 @@ impl Writer {
     /// Aborts an open transaction, if that is possible soon.
     pub(super) async fn close(mut self) {
         if self.is_in_transaction {
-            drop(tokio::time::timeout(CLOSE_WITHIN, self.producer.abort_transaction()).await);
+            drop(tokio::time::timeout(CLOSE_TIMEOUT, self.producer.abort_transaction()).await);
         }
         self.producer.close(Duration::ZERO).await;
         self.app.status().stalls.forget_outputs(self.thread);

@@ -66,7 +66,7 @@ fn a_change_in_the_cache_survives_failed_records_that_would_have_shrunk_it() {
 }
 
 #[test]
-fn a_restore_from_the_source_passes_a_skipped_record_whose_format_panics() {
+fn restore_from_source_skips_a_record_whose_deserializer_panics() {
     let careless = Format::new(|_, number: &i64, out| number.encode(out), |_, bytes| Ok(i64::decode(bytes).unwrap()));
     let topology = |app: &Topology| drop(app.table_in(IN.value_format(careless), Store::named("rows").source_as_changelog()));
     let mut test = resuming(topology, Stage::Processing);
@@ -94,7 +94,7 @@ fn a_table_whose_source_is_its_changelog_has_the_same_rows_after_a_restore() {
 }
 
 #[test]
-fn a_final_result_that_fails_takes_no_other_record_with_it() {
+fn failed_final_result_does_not_affect_other_records() {
     let topology = |app: &Topology| {
         let counts = app.stream(IN).group_by_key().window(tens()).count("counts").when_closed();
         counts.try_map(|count| if count == 2 { Err("two") } else { Ok(count) }).to(WINDOWS);
@@ -106,7 +106,7 @@ fn a_final_result_that_fails_takes_no_other_record_with_it() {
 }
 
 #[test]
-fn a_result_without_bytes_goes_to_the_production_handler_and_the_state_stays() {
+fn unserializable_result_goes_to_the_production_handler_and_keeps_state() {
     let odd = Format::new(
         |_, count: &i64, out| if count % 2 == 1 { count.encode(out) } else { Err("even".into()) },
         |_, bytes| i64::decode(bytes),

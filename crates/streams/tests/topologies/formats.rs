@@ -43,7 +43,7 @@ fn ordinary_types_pass_through_a_store() {
 }
 
 #[test]
-fn json_is_read_as_json_and_a_bare_list_says_so() {
+fn reading_json_into_a_bare_list_suggests_as_json() {
     let json = || RawRecord::new(None, Some(r#"["a","b"]"#.into()), 0);
     let mut test = TestDriver::new(|app| {
         app.stream(Topic::<(), AsJson<Vec<String>>>::new("in")).map(|list| AsJson::new((list.len(), list.concat()))).to(Topic::new("out"));

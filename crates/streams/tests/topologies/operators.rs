@@ -88,7 +88,7 @@ fn a_source_topic_serves_as_the_changelog() {
 }
 
 #[test]
-fn timers_skip_missed_turns_and_keep_their_turn_through_a_crash() {
+fn timers_skip_missed_intervals_and_keep_their_schedule_after_a_crash() {
     let mut test = TestDriver::new(|app| {
         let timed = app.stream(IN).process("timed", &(), |_, (), _, _| Ok(()));
         let tick = |name: &'static str| {
@@ -143,7 +143,7 @@ fn a_processors_window_store_expires() {
 }
 
 #[test]
-fn calls_overlap_up_to_their_limit_and_come_back_in_order() {
+fn map_async_is_concurrent_up_to_its_limit_and_keeps_order() {
     let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (barrier, seen) = (Arc::new(tokio::sync::Barrier::new(3)), most.clone());
     let call = move |value: i64| {
@@ -188,7 +188,7 @@ fn a_null_value_does_not_make_later_records_late() {
 }
 
 #[test]
-fn thousands_of_rows_that_are_due_at_once_all_come_once() {
+fn thousands_of_simultaneously_due_rows_are_each_emitted_once() {
     const COUNT: usize = 2_500;
     let named = |name: &str| Topic::<String, i64>::named(name);
     let mut test = TestDriver::new(|app| {

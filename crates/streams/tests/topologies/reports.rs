@@ -27,7 +27,7 @@ fn a_final_result_comes_with_a_later_record_or_after_idle_time() {
 }
 
 #[test]
-fn records_behind_a_wrong_clock_are_counted_kept_and_explained() {
+fn records_made_late_by_a_future_timestamp_are_counted_kept_and_logged() {
     let mut test = TestDriver::new(|app| app.stream(IN).group_by_key().window(tens()).late_to(OUT).count("counts").to(WINDOWS));
     send_all(&mut test, "k@1 j@1000000 k@2 k@12");
     assert_eq!(windows(&mut test), "k[0,10]=1 j[1000000,1000010]=1");

@@ -33,7 +33,7 @@ fn a_record_goes_to_its_topic_with_that_topics_format_and_partitioner() {
 }
 
 #[test]
-fn a_chosen_window_goes_to_the_partition_of_its_key() {
+fn routed_windowed_record_is_partitioned_by_its_inner_key() {
     let mut test = TestDriver::new(|app| {
         let counts = app.stream(IN).group_by_key().window(tens()).count("counts");
         counts.changes().route(|_| Topic::new("routed"));
@@ -44,7 +44,7 @@ fn a_chosen_window_goes_to_the_partition_of_its_key() {
 }
 
 #[test]
-fn a_topic_that_must_not_be_chosen_goes_to_the_production_handler() {
+fn routing_to_a_forbidden_topic_calls_the_production_handler() {
     let topology = |app: &Topology| {
         app.stream(Topic::<String, String>::pattern("texts.*")).repartition("again").route(|text| Topic::named(text));
     };
@@ -57,7 +57,7 @@ fn a_topic_that_must_not_be_chosen_goes_to_the_production_handler() {
 }
 
 #[test]
-fn a_pattern_counts_each_key_once_over_topics_of_any_width() {
+fn pattern_aggregates_across_topics_with_different_partition_counts() {
     let topology = |app: &Topology| {
         let all = app.stream(Topic::<String, i64>::pattern("in.*|test-.*"));
         all.map_with_context(|_, _, record| Ok(record.topic().to_owned())).to(TEXTS);

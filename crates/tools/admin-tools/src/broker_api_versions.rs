@@ -42,7 +42,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let config = if has_limits { config } else { config.or_default("default.api.timeout.ms", TIMEOUT_MS)? };
         connect::with_client(session, &config, async |session, admin| show(session, admin).await)
     });
-    result.map_err(|error| connect::in_words_of_an_exception(session, error, "listNodes"))
+    result.map_err(|error| connect::as_java_exception(session, error, "listNodes"))
 }
 
 /// One API: the versions that a broker accepts, and the one that these tools can use.
@@ -151,7 +151,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
         && !admin.cluster().is_of_controllers()
         && let Ok(registered) = Registered::of(admin).await
     {
-        registered.warn_of_left_out(session);
+        registered.warn_offline(session);
     }
     match session.format() {
         Format::Plain => {
@@ -162,7 +162,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
         }
         Format::Json => {
             let brokers: Vec<_> =
-                answers.iter().map(|(it, apis)| Answer { id: it.id, node_id: it.id, host: &it.host, port: it.port, apis }).collect();
+                answers.iter().map(|(it, apis)| BrokerJson { id: it.id, node_id: it.id, host: &it.host, port: it.port, apis }).collect();
             print_json(session, &brokers)?;
         }
         Format::Table => tables(session, answers)?,
@@ -172,7 +172,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer<'a> {
+struct BrokerJson<'a> {
     id: i32,
     node_id: i32,
     host: &'a str,
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_what_both_sides_speak() {
+    fn line_shows_broker_and_usable_versions() {
         let line = |key, min, max| Api::new(key, Some(VersionRange::new(min, max)), false).to_string();
         assert_eq!(line(ApiKey::Metadata.code(), 0, 5), "Metadata(3): 0 to 5 [usable: 5]");
         assert_eq!(line(ApiKey::DeleteShareGroupState.code(), 0, 0), "DeleteShareGroupState(86): 0 [usable: 0]");

@@ -32,10 +32,10 @@ pub const TOOL: Tool = Tool { name: "kafka-client-compatibility", parser: Parser
 
 const NEW_TOPIC: &str = "newtopic";
 /// The size of a record that is larger than a fetch.
-const LARGE: usize = 4096;
+const LARGE_RECORD: usize = 4096;
 /// The time limit for reading both records, counted from the moment before they are sent.
-const PATIENCE: Duration = Duration::from_secs(10);
-const AGAIN: Duration = Duration::from_millis(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The flags that say what the cluster is expected to support.
 const FEATURES: [(&str, &str); 7] = [
@@ -147,15 +147,15 @@ fn compare<T>(feature: &str, supported: bool, outcome: Result<T, ClientError>) -
 impl Request {
     async fn test(&self, session: &Session) -> anyhow::Result<()> {
         let admin = connect::reach::<Admin>(session, &self.admin).await?;
-        session.with_progress("Trying what clients do", self.administer(&admin, session.wait_limit())).await?;
+        session.with_progress("Trying what clients do", self.test_admin(&admin, session.wait_limit())).await?;
         let (began, began_ms) = (Instant::now(), SystemClock::new().now_ms());
         let small = began_ms.to_be_bytes().to_vec();
-        let large: Vec<u8> = (0..LARGE as i64).step_by(8).flat_map(|at| (began_ms + at).to_be_bytes()).collect();
+        let large: Vec<u8> = (0..LARGE_RECORD as i64).step_by(8).flat_map(|at| (began_ms + at).to_be_bytes()).collect();
         self.produce(session, [&small, &large]).await?;
         self.consume(session, [&small, &large], began, began_ms).await
     }
 
-    async fn administer(&self, admin: &Admin, limit: Option<Duration>) -> anyhow::Result<()> {
+    async fn test_admin(&self, admin: &Admin, limit: Option<Duration>) -> anyhow::Result<()> {
         let began = Instant::now();
         let cluster = loop {
             let cluster = admin.describe_cluster(false).await?;
@@ -166,7 +166,7 @@ impl Request {
             if seen == wanted {
                 break cluster;
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_DELAY).await;
         };
         match (&cluster.cluster_id, self.cluster_id) {
             (None, true) => return Err(Failure::new("Expected cluster id to be supported, but it was null.").into()),
@@ -185,7 +185,7 @@ impl Request {
         let created = admin.create_topics(&[topic], false).await.remove(NEW_TOPIC).context("no answer about the new topic")?;
         compare("createTopics", self.create_topics, created)?;
         while self.create_topics && !admin.list_topics().await?.iter().any(|topic| topic.name == NEW_TOPIC) {
-            sleep(AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
         // The code 1 means any resource type, operation and so on.
         let all = DescribeAclsRequest {
@@ -212,7 +212,7 @@ impl Request {
             let record = ProducerRecord { topic: &self.topic, value: Some(value), ..Default::default() };
             producer.send(record).await?.wait().await?;
         }
-        producer.close(PATIENCE).await;
+        producer.close(READ_TIMEOUT).await;
         Ok(())
     }
 
@@ -222,17 +222,17 @@ impl Request {
         let partitions: Vec<TopicPartition> =
             topic.partitions.iter().map(|partition| TopicPartition::new(self.topic.clone(), partition.partition)).collect();
         let all = |place: OffsetSpec| partitions.iter().map(|partition| (partition.clone(), place)).collect_map();
-        let offsets = consumer.available_offsets(&all(OffsetSpec::Timestamp(began_ms)), PATIENCE).await;
+        let offsets = consumer.available_offsets(&all(OffsetSpec::Timestamp(began_ms)), READ_TIMEOUT).await;
         compare("offsetsForTimes", self.offsets_for_times, offsets.into_values().collect::<Result<Vec<_>, _>>())?;
         for place in [OffsetSpec::Earliest, OffsetSpec::Latest] {
-            consumer.available_offsets(&all(place), PATIENCE).await.into_values().collect::<Result<Vec<_>, _>>()?;
+            consumer.available_offsets(&all(place), READ_TIMEOUT).await.into_values().collect::<Result<Vec<_>, _>>()?;
         }
         consumer.assign(partitions.iter().cloned());
         consumer.seek_to_beginning(&partitions).map_err(connect::unwrapped)?;
         let mut read = Vec::new();
         while read.len() < values.len() {
-            if began.elapsed() > PATIENCE {
-                return Err(Failure::new(format!("Timed out after {} ms.", PATIENCE.as_millis())).into());
+            if began.elapsed() > READ_TIMEOUT {
+                return Err(Failure::new(format!("Timed out after {} ms.", READ_TIMEOUT.as_millis())).into());
             }
             read.extend(
                 consumer.poll(Duration::from_millis(100)).await.map_err(connect::unwrapped)?.into_iter().map(|record| record.value),

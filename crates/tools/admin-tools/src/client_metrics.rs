@@ -12,7 +12,7 @@ use std::io::Write;
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
-use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, text};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, time};
@@ -71,7 +71,7 @@ enum Action {
 }
 
 /// Returns an argument error, which Kafka's tool reports without its usage text.
-fn refusal(session: &Session, kafkas: &str, ours: &str) -> anyhow::Error {
+fn arg_error(session: &Session, kafkas: &str, ours: &str) -> anyhow::Error {
     if session.compat() { Failure::new(kafkas).into() } else { Usage::new(ours).into() }
 }
 
@@ -84,7 +84,7 @@ fn check(session: &Session, options: &Options) -> anyhow::Result<Action> {
     };
     if !connect::has_servers(session, options) {
         let ours = "--bootstrap-server is missing (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)";
-        return Err(refusal(session, "--bootstrap-server must be specified.", ours));
+        return Err(arg_error(session, "--bootstrap-server must be specified.", ours));
     }
     let of_alter = ["generate-name", "interval", "match", "metrics"];
     options.conflict("delete", &of_alter)?;
@@ -95,10 +95,10 @@ fn check(session: &Session, options: &Options) -> anyhow::Result<Action> {
     match action {
         Action::Alter if options.has("name") == options.has("generate-name") => {
             let text = "One of --name or --generate-name must be specified with --alter.";
-            Err(refusal(session, text, text))
+            Err(arg_error(session, text, text))
         }
         Action::Delete if !options.has("name") => {
-            Err(refusal(session, "A client metrics resource name must be specified with --delete.", "--delete needs --name NAME"))
+            Err(arg_error(session, "A client metrics resource name must be specified with --delete.", "--delete needs --name NAME"))
         }
         _ => Ok(action),
     }
@@ -123,7 +123,7 @@ fn changes(session: &Session, options: &Options) -> anyhow::Result<BTreeMap<&'st
             Ok(ms) if !session.compat() => ms.to_string(),
             _ => {
                 let kafkas = "Invalid interval value. Enter an integer, or leave empty to reset.";
-                return Err(refusal(
+                return Err(arg_error(
                     session,
                     kafkas,
                     &format!("--interval takes milliseconds or a duration such as 30s, not '{interval}'"),
@@ -153,7 +153,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let config = match connect::admin_config(session, options, None) {
         // Kafka's tool prints only this message if it cannot read a file.
         Err(error) if session.compat() && error.downcast_ref().is_some_and(|it| matches!(it, connect::ConnectError::File { .. })) => {
-            return Err(connect::in_kafkas_words(error));
+            return Err(connect::to_kafka_error(error));
         }
         config => config,
     };
@@ -169,7 +169,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             // This replaces Kafka's stack trace.
             session.report(&error);
-            writeln!(session.out, "Error while executing client metrics command : {}", in_kafkas_words(error))?;
+            writeln!(session.out, "Error while executing client metrics command : {}", kafka_message(error))?;
             Ok(Exit::FAILURE)
         }
         result => result,
@@ -177,13 +177,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 /// Returns the message of the exception that Kafka's tool would have caught.
-fn in_kafkas_words(error: anyhow::Error) -> String {
+fn kafka_message(error: anyhow::Error) -> String {
     match error.downcast_ref::<ClientError>() {
         _ if connect::is_unresolvable(&error) => connect::NO_ADMIN_CLIENT.to_owned(),
         Some(ClientError::Api(error)) => error.message().to_owned(),
         // Kafka's tool times out before its client does, with an exception that has no message.
         Some(_) => "null".to_owned(),
-        None => one_line(&connect::in_kafkas_words(error)),
+        None => one_line(&connect::to_kafka_error(error)),
     }
 }
 
@@ -236,7 +236,7 @@ async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow:
     let resources: Vec<ConfigResource> = names.iter().map(|name| subscription(name)).collect();
     let mut described: Results<ConfigResource, Vec<ConfigEntry>> = admin.describe_configs(&resources, None, false, false).await;
     let mut documents = Vec::new();
-    let mut table = Table::new([text("NAME").cut(Cut::Middle), number("INTERVAL-MS").or("MS"), text("METRICS"), text("MATCH")]);
+    let mut table = Table::new([text("NAME").cut(Elide::Middle), number("INTERVAL-MS").or("MS"), text("METRICS"), text("MATCH")]);
     for resource in &resources {
         if session.format() == Format::Plain {
             writeln!(session.out, "Client metrics configs for {} are:", resource.name)?;

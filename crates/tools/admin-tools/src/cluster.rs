@@ -22,7 +22,7 @@ use clap::Command;
 use ottla_cli::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, former_command_config, value};
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, Usage};
-use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::ClientError;
@@ -132,19 +132,19 @@ fn command() -> Command {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let command = COMMANDS.chosen_with_verb(options, &["balancer"])?;
-    options.one_kind_of_server()?;
+    options.check_bootstrap_flags()?;
     // Kafka 4.3 lacks the other commands, and compatibility mode would auto-confirm their prompts.
-    if options.is_worded_by_kafka() && !matches!(command, "cluster-id" | "unregister" | "list-endpoints") {
+    if options.uses_kafka_errors() && !matches!(command, "cluster-id" | "unregister" | "list-endpoints") {
         return Err(Usage(format!("invalid choice: '{command}' (choose from 'cluster-id', 'unregister', 'list-endpoints')")).into());
     }
     let request = match command {
-        "add-broker" => Some(resizing(options, Goal::Add)?),
-        "drain" => Some(resizing(options, Goal::Drain)?),
-        "decommission" => Some(resizing(options, Goal::Decommission)?),
+        "add-broker" => Some(resize_request(options, Goal::Add)?),
+        "drain" => Some(resize_request(options, Goal::Drain)?),
+        "decommission" => Some(resize_request(options, Goal::Decommission)?),
         _ => None,
     };
     let rebalancing = (command == "rebalance").then(|| rebalance::Request::read(options)).transpose()?;
-    let verb = if command == "balancer" { balancer::Verb::read(options)? } else { balancer::Verb::Status };
+    let verb = if command == "balancer" { balancer::Action::read(options)? } else { balancer::Action::Status };
     let scrubbed = (command == "scrub").then(|| broker_ids(options)).transpose()?;
     let node = match command {
         "unregister" | "unregister-controller" => Some(node_id(options)?),
@@ -186,7 +186,7 @@ fn broker_ids(options: &Options) -> Result<Vec<i32>, Usage> {
 }
 
 /// Reads the options of a command that moves replicas.
-fn resizing(options: &Options, goal: Goal) -> Result<Request, Usage> {
+fn resize_request(options: &Options, goal: Goal) -> Result<Request, Usage> {
     let ids = broker_ids(options)?;
     if ids.is_empty() {
         return Err(Usage::new("--id is missing"));
@@ -359,7 +359,7 @@ fn plain(endpoints: &[Endpoint<'_>]) -> String {
 
 fn table(endpoints: &[Endpoint<'_>], of_controllers: bool) -> Table {
     let node = if of_controllers { "CONTROLLER" } else { "BROKER" };
-    let mut columns = vec![number(node), text("HOST").cut(Cut::Middle), number("PORT"), text("RACK")];
+    let mut columns = vec![number(node), text("HOST").cut(Elide::Middle), number("PORT"), text("RACK")];
     if !of_controllers {
         columns.push(text("STATE"));
     }

@@ -4,14 +4,14 @@ use indicatif::HumanCount;
 
 /// Returns `1 replica` or `2 replicas`.
 pub fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", ending(count == 1))
+    format!("{count} {noun}{}", plural_suffix(count == 1))
 }
 
 /// Returns `1 record` or `1,200 records`.
 pub fn counted_with_commas(count: u64, noun: &str) -> String {
-    format!("{} {noun}{}", HumanCount(count), ending(count == 1))
+    format!("{} {noun}{}", HumanCount(count), plural_suffix(count == 1))
 }
 
-fn ending(is_one: bool) -> &'static str {
+fn plural_suffix(is_one: bool) -> &'static str {
     if is_one { "" } else { "s" }
 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, optional_value};
 use ottla_cli::exit::{Exit, Failure, Usage};
-use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, print_json, text};
 use ottla_cli::secret_text::HIDDEN;
 use ottla_cli::session::Session;
 use ottla_cli::time::local_minute;
@@ -97,7 +97,7 @@ fn principals(options: &Options, flag: &str) -> Result<Vec<KafkaPrincipal>, Fail
         Some((kind, name)) => Ok(KafkaPrincipal { principal_type: kind.to_owned(), name: name.to_owned() }),
         None => {
             let failure = Failure::new(format!("expected a string in format principalType:principalName but got {text}"));
-            Err(if options.is_worded_by_kafka() { failure } else { failure.advise(format!("did you mean User:{text}?")) })
+            Err(if options.uses_kafka_errors() { failure } else { failure.advise(format!("did you mean User:{text}?")) })
         }
     };
     options.values(flag).into_iter().map(str::trim).filter(|text| !text.is_empty()).map(parse).collect()
@@ -165,7 +165,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         if !std::mem::replace(&mut is_announced, true) {
             writeln!(session.out, "{announcement}")?;
         }
-        work(session, admin, &request).await
+        execute(session, admin, &request).await
     });
     // Kafka's tool prints this line before it connects, so it appears even if the connection fails,
     // but not if no client could be created.
@@ -184,7 +184,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     })
 }
 
-async fn work(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
+async fn execute(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
     match request {
         Request::Create { owner, renewers, max_lifetime_ms } => {
             let token = admin.create_delegation_token(owner.as_ref(), renewers, *max_lifetime_ms).await?;
@@ -249,7 +249,7 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
             let now_ms = SystemClock::new().now_ms();
             let mut table = Table::new([
                 text("TOKEN"),
-                text("OWNER").cut(Cut::Middle),
+                text("OWNER").cut(Elide::Middle),
                 text("RENEWERS").optional(),
                 text("ISSUED").optional(),
                 text("EXPIRES"),
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn announcements_are_kafkas() {
+    fn first_output_line_matches_kafka() {
         assert_eq!(
             read("--create --max-life-time-period -1 --renewer-principal User:a --renewer-principal User:b").announcement(true),
             "Calling create token operation with renewers :[User:a, User:b] , max-life-time-period :-1"
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_has_a_line_after_an_empty_one() {
+    fn blank_line_precedes_each_token_row() {
         let principal = |name: &str| KafkaPrincipal { principal_type: "User".to_owned(), name: name.to_owned() };
         let token = DelegationToken {
             token_id: "id".to_owned(),

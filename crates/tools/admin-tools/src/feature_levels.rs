@@ -83,13 +83,13 @@ pub(crate) fn version_mapping(session: &mut Session, asked: Option<&str>) -> any
 }
 
 /// How a tool parses `FEATURE=LEVEL`, and its message for a level that a feature does not have.
-pub(crate) struct Wording {
+pub(crate) struct LevelSyntax {
     pub(crate) parse: fn(&str) -> Result<(String, i16), Failure>,
     pub(crate) unknown_level: fn(&str, i16) -> String,
 }
 
 /// One feature level, and the levels of other features that it needs.
-struct Needs {
+struct LevelDeps {
     name: String,
     level: i16,
     /// The release's name, if the feature is metadata.version.
@@ -97,24 +97,24 @@ struct Needs {
     needed: Vec<(&'static str, i16)>,
 }
 
-fn needs(argument: &str, wording: &Wording, known: KnownLevels) -> Result<Needs, Failure> {
+fn needs(argument: &str, wording: &LevelSyntax, known: KnownLevels) -> Result<LevelDeps, Failure> {
     let (name, level) = (wording.parse)(argument)?;
     if name == METADATA_VERSION {
         let version_name = known.name(level);
         let version_name = version_name.ok_or_else(|| Failure::new(format!("Unknown metadata.version {level}")))?;
-        return Ok(Needs { name, level, version_name: Some(version_name), needed: Vec::new() });
+        return Ok(LevelDeps { name, level, version_name: Some(version_name), needed: Vec::new() });
     }
     let feature = FEATURES.iter().find(|feature| feature.name == name).ok_or_else(|| Failure::new(format!("Unknown feature: {name}")))?;
     if !known.has_level(feature, level) {
         return Err(Failure::new((wording.unknown_level)(&name, level)));
     }
-    Ok(Needs { name, level, version_name: None, needed: feature.dependencies_of(level).collect() })
+    Ok(LevelDeps { name, level, version_name: None, needed: feature.dependencies_of(level).collect() })
 }
 
-pub(crate) fn dependencies(session: &mut Session, arguments: &[&str], wording: &Wording) -> anyhow::Result<Exit> {
+pub(crate) fn dependencies(session: &mut Session, arguments: &[&str], wording: &LevelSyntax) -> anyhow::Result<Exit> {
     let mut all: Vec<Value> = Vec::new();
     for argument in arguments {
-        let Needs { name, level, version_name, needed } = needs(argument, wording, KnownLevels::of(session))?;
+        let LevelDeps { name, level, version_name, needed } = needs(argument, wording, KnownLevels::of(session))?;
         if session.format() == Format::Json {
             let requires: Map<String, Value> = needed.iter().map(|(name, level)| (name.to_string(), json!(level))).collect();
             all.push(json!({"feature": name, "level": level, "requires": requires}));

@@ -22,7 +22,7 @@ use ottla_wire::common::suggest;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::feature_levels::{self, KnownLevels, Wording};
+use super::feature_levels::{self, KnownLevels, LevelSyntax};
 
 pub const TOOL: Tool = Tool { name: "kafka-features", parser: Parser::Argparse4j, command, run };
 
@@ -69,7 +69,7 @@ fn command() -> Command {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let check = || {
         let command = COMMANDS.chosen(options)?;
-        options.one_kind_of_server()?;
+        options.check_bootstrap_flags()?;
         if command == "feature-dependencies" && !options.has("feature") {
             return Err(options.mistake("argument --feature is required", "--feature is missing"));
         }
@@ -84,7 +84,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let (command, node) = check().map_err(in_one_line)?;
     match command {
         "version-mapping" => feature_levels::version_mapping(session, options.last("release-version")),
-        "feature-dependencies" => feature_levels::dependencies(session, &options.values("feature"), &WORDING),
+        "feature-dependencies" => feature_levels::dependencies(session, &options.values("feature"), &LEVEL_SYNTAX),
         "describe" => {
             connect::with_admin(session, options, "describeFeatures", async |session, admin| describe(session, admin, node).await)
         }
@@ -105,8 +105,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 }
 
-const WORDING: Wording =
-    Wording { parse: name_and_level, unknown_level: |name, level| format!("No feature:{name} with feature level {level}") };
+const LEVEL_SYNTAX: LevelSyntax =
+    LevelSyntax { parse: name_and_level, unknown_level: |name, level| format!("No feature:{name} with feature level {level}") };
 
 /// Parses `FEATURE=LEVEL`.
 fn name_and_level(text: &str) -> Result<(String, i16), Failure> {
@@ -137,7 +137,7 @@ fn level_text(known: KnownLevels, feature: &str, level: i16) -> String {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Described<'a> {
+struct FeatureJson<'a> {
     feature: &'a str,
     supported_min_version: i16,
     supported_max_version: i16,
@@ -151,14 +151,14 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
     }
     ottla_cli::brokers::require(session, admin, node).await?;
     let FeatureMetadata { finalized, finalized_epoch, supported } = admin.describe_features(node).await?;
-    let features = supported.iter().map(|(feature, range)| Described {
+    let features = supported.iter().map(|(feature, range)| FeatureJson {
         feature,
         supported_min_version: range.min,
         supported_max_version: range.max,
         finalized_version_level: finalized.get(feature).map_or(0, |level| level.max),
         epoch: finalized_epoch,
     });
-    let features: Vec<Described<'_>> = features.collect();
+    let features: Vec<FeatureJson<'_>> = features.collect();
     let known = KnownLevels::of(session);
     match session.format() {
         Format::Json => print_json(session, &features)?,

@@ -10,7 +10,7 @@ use std::io::Write;
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, listed, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
-use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, text};
 use ottla_cli::select::{self, Candidate};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
@@ -26,7 +26,7 @@ use crate::topic_partitions::{self, Partitions};
 pub const TOOL: Tool = Tool { name: "kafka-get-offsets", parser: Parser::Jopt, command, run };
 
 /// The words that `--time` accepts, and the numbers that mean the same.
-pub const WORDS: [(&str, i64, OffsetSpec); 6] = [
+pub const TIME_KEYWORDS: [(&str, i64, OffsetSpec); 6] = [
     ("latest", -1, OffsetSpec::Latest),
     ("earliest", -2, OffsetSpec::Earliest),
     ("max-timestamp", -3, OffsetSpec::MaxTimestamp),
@@ -72,16 +72,16 @@ struct Filter {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     connect::require_servers(session, options)?;
     connect::check_addresses(session, options, "bootstrap-server")?;
-    match work(session, options) {
+    match execute(session, options) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             let words = java_exception::message(&error);
-            Err(Failure::new(format!("Error occurred: {words}")).thrown_as(java_exception::behind(&error)).into())
+            Err(Failure::new(format!("Error occurred: {words}")).thrown_as(java_exception::of_error(&error)).into())
         }
         other => other,
     }
 }
 
-fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if options.has("topic-partitions") && (options.has("topic") || options.has("partitions")) {
         return Err(Usage::new("--topic-partitions cannot be used with --topic or --partitions").into());
     }
@@ -90,7 +90,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let config = connect::admin_config(session, options, None)?;
     runtime()?.block_on(async {
         let admin = connect::admin(session, &config, "listTopics").await?;
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         let (partitions, mut exit) = matching(session, options, &admin, &filters).await?;
         let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.into_iter().map(|partition| (partition, spec)).collect_map();
         let results = session.with_progress("Reading offsets", admin.list_offsets(&specs, IsolationLevel::ReadUncommitted)).await;
@@ -113,12 +113,12 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// Parses `--time`. For a date or time, prints the resolved timestamp.
 fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<OffsetSpec> {
     let asked = options.value("time")?.unwrap_or("latest");
-    if let Some((_, _, spec)) = WORDS.iter().find(|(word, number, _)| *word == asked || asked.parse() == Ok(*number)) {
+    if let Some((_, _, spec)) = TIME_KEYWORDS.iter().find(|(word, number, _)| *word == asked || asked.parse() == Ok(*number)) {
         return Ok(*spec);
     }
     if let Ok(timestamp) = asked.parse::<i64>() {
         // Kafka's tool accepts any number and this tool is read-only, so a warning is enough.
-        if let Some(doubt) = time::other_unit(asked).filter(|_| !session.compat()) {
+        if let Some(doubt) = time::wrong_unit_hint(asked).filter(|_| !session.compat()) {
             session.warn(doubt);
         }
         return Ok(OffsetSpec::Timestamp(timestamp));
@@ -130,7 +130,7 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
         return Err(Failure::new(message).into());
     }
     let moment = time::moment(asked, SystemClock::new().now_ms()).map_err(|error| {
-        let words = listed(WORDS.map(|(word, ..)| word), "or");
+        let words = listed(TIME_KEYWORDS.map(|(word, ..)| word), "or");
         Usage(format!("--time: {error}; or one of {words}"))
     })?;
     if !session.quiet() {
@@ -149,11 +149,11 @@ fn filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
     let partitions = match options.value("partitions")?.filter(|text| !text.is_empty()) {
         // Kafka's tool does not accept ranges here.
         Some(text) => Partitions::parse(text)
-            .filter(|_| !(options.is_worded_by_kafka() && text.contains('-')))
+            .filter(|_| !(options.uses_kafka_errors() && text.contains('-')))
             .ok_or_else(|| Usage(format!("--partitions expects a comma separated list of numeric partition ids, but received: {text}")))?,
         None => Partitions::all(),
     };
-    if options.is_worded_by_kafka() {
+    if options.uses_kafka_errors() {
         return Ok(vec![Filter { topic: options.value("topic")?.map(str::to_owned), partitions }]);
     }
     let topics = options.values("topic");
@@ -248,7 +248,7 @@ fn print(session: &mut Session, mut offsets: Vec<(TopicPartition, ListedOffset)>
         Format::Table if offsets.is_empty() => {}
         Format::Table => {
             let with_times = offsets.iter().any(|(_, listed)| listed.timestamp >= 0);
-            let mut columns = vec![text("TOPIC").cut(Cut::Middle), number("PARTITION").or("PART"), number("OFFSET")];
+            let mut columns = vec![text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), number("OFFSET")];
             columns.extend(with_times.then(|| text("TIME")));
             let mut table = Table::new(columns);
             for (partition, listed) in &offsets {

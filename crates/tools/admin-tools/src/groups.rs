@@ -9,7 +9,7 @@ use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
-use ottla_cli::output::{Cut, Format, Table, TableCell, pad, print_json, text, widest};
+use ottla_cli::output::{Elide, Format, Table, TableCell, pad, print_json, text, widest};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::ClientError;
@@ -119,7 +119,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     match list(session, options, &filter) {
         // Kafka's tool reads the file before it catches exceptions.
         Err(error) if session.compat() && !is_broken_pipe(&error) && !matches!(error.downcast_ref(), Some(ConnectError::File { .. })) => {
-            writeln!(session.out, "Error while executing groups command : {}", in_kafkas_words(&error))?;
+            writeln!(session.out, "Error while executing groups command : {}", kafka_message(&error))?;
             Ok(session.report(&error))
         }
         other => other,
@@ -127,7 +127,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 /// Returns the message of the exception that Kafka's tool would have caught.
-fn in_kafkas_words(error: &anyhow::Error) -> String {
+fn kafka_message(error: &anyhow::Error) -> String {
     if connect::is_unresolvable(error) {
         return connect::NO_ADMIN_CLIENT.to_owned();
     }
@@ -180,7 +180,7 @@ fn plain(rows: &[Row]) -> String {
 }
 
 fn table(rows: &[Row]) -> Table {
-    let mut table = Table::new([text("GROUP").cut(Cut::Middle), text("TYPE"), text("PROTOCOL").optional(), text("STATE").optional()]);
+    let mut table = Table::new([text("GROUP").cut(Elide::Middle), text("TYPE"), text("PROTOCOL").optional(), text("STATE").optional()]);
     for row in rows {
         let state = row.state.as_deref().unwrap_or_default();
         table.row([
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_of_consumers_are_of_two_types() {
+    fn consumer_filter_matches_classic_and_consumer_types() {
         let filter = Filter { of_consumers: true, ..Filter::default() };
         assert!(filter.passes(&group(Some(GroupType::Consumer), "consumer")));
         assert!(filter.passes(&group(Some(GroupType::Classic), "")));
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_type_and_a_protocol_must_both_fit() {
+    fn type_and_protocol_filters_must_both_match() {
         let filter = Filter { type_: Some(GroupType::Classic), protocol: Some("connect".to_owned()), of_consumers: false };
         assert!(filter.passes(&group(Some(GroupType::Classic), "connect")));
         assert!(!filter.passes(&group(Some(GroupType::Classic), "consumer")));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_kafkas() {
+    fn columns_match_kafka() {
         let rows = [Row::from(group(Some(GroupType::Share), "share"))];
         assert_eq!(
             plain(&rows),

@@ -13,7 +13,7 @@ use crate::run_class::CLASSES;
 
 const FLAG: &str = "--java-class";
 
-const OF_CONFLUENT: [(&str, &str); 3] = [
+const CONFLUENT_CLASSES: [(&str, &str); 3] = [
     ("ksql", "io.confluent.ksql.Ksql"),
     ("ksql-server-start", "io.confluent.ksql.rest.server.KsqlServerMain"),
     ("schema-registry-start", "io.confluent.kafka.schemaregistry.rest.SchemaRegistryMain"),
@@ -23,17 +23,17 @@ const OF_CONFLUENT: [(&str, &str); 3] = [
 const LONG_RUNNING: [&str; 6] = ["-consumer", "-producer", "-perf-test", "-e2e-latency", "-replica-verification", "-message-copier"];
 
 fn classes() -> impl Iterator<Item = (&'static str, &'static str)> {
-    CLASSES.iter().map(|(tool, class, _)| (*tool, *class)).chain(OF_CONFLUENT)
+    CLASSES.iter().map(|(tool, class, _)| (*tool, *class)).chain(CONFLUENT_CLASSES)
 }
 
 /// Returns the arguments to append to a tool's command line.
-pub(crate) fn words<'a>(tool: &str, file: Option<&'a str>) -> Vec<&'a str> {
+pub(crate) fn class_args<'a>(tool: &str, file: Option<&'a str>) -> Vec<&'a str> {
     // Confluent's console tools run Kafka's classes.
     let tool = tool.split_once("-console-").map_or_else(|| tool.to_owned(), |(_, kind)| format!("kafka-console-{kind}"));
     classes().find(|(name, _)| *name == tool).map_or_else(Vec::new, |(_, class)| [FLAG, class].into_iter().chain(file).collect())
 }
 
-/// Removes [`words`] from the end of the arguments. Returns whether they were there.
+/// Removes [`class_args`] from the end of the arguments. Returns whether they were there.
 pub fn strip(args: &mut Vec<OsString>) -> bool {
     let found = args.windows(2).rposition(|pair| pair[0] == FLAG && classes().any(|(_, class)| pair[1] == class));
     let Some(at) = found.filter(|at| args.len() - at <= 3) else { return false };
@@ -44,7 +44,7 @@ pub fn strip(args: &mut Vec<OsString>) -> bool {
 /// Re-executes a long-running tool with its Java class appended, because safe code cannot change
 /// its own command line. If that fails, the tool runs without the class.
 pub fn show(tool: &str, called: &OsStr, args: &[OsString]) {
-    let words = words(tool, None);
+    let words = class_args(tool, None);
     if LONG_RUNNING.iter().any(|end| tool.ends_with(end))
         && !words.is_empty()
         && let Some(program) = program(called)

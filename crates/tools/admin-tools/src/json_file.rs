@@ -10,7 +10,7 @@ use std::str::FromStr;
 
 use ottla_cli::exit::{Failure, excerpt};
 use ottla_cli::java_json;
-use ottla_cli::json_fields::refuse_repeated_fields;
+use ottla_cli::json_fields::reject_duplicate_keys;
 use ottla_wire::common::{suggest, text, topic_name};
 use serde_json::Value;
 
@@ -86,7 +86,7 @@ fn parse(text: &str) -> Result<Value, Failure> {
             failure
         }
     })?;
-    refuse_repeated_fields(text, true)?;
+    reject_duplicate_keys(text, true)?;
     Ok(value)
 }
 
@@ -109,7 +109,7 @@ impl<'a> Node<'a> {
         })
     }
 
-    fn is_not(&self, kafkas: &str, ours: &str) -> Failure {
+    fn type_error(&self, kafkas: &str, ours: &str) -> Failure {
         let text = java_json::text(self.value);
         self.refuse(format!("Expected {kafkas}, received {text}"), format_args!("expected {ours}, not {}", excerpt(&text)))
     }
@@ -117,7 +117,7 @@ impl<'a> Node<'a> {
     /// Returns a field of an object, if the object has it. `known` are all names that the object
     /// may have. A name that looks like a misspelling of this field is an error.
     pub(crate) fn get(&self, name: &str, known: &[&str]) -> Result<Option<Node<'a>>, Failure> {
-        let fields = self.value.as_object().ok_or_else(|| self.is_not("JSON object", "an object"))?;
+        let fields = self.value.as_object().ok_or_else(|| self.type_error("JSON object", "an object"))?;
         let at = if self.at.is_empty() { name.to_owned() } else { format!("{}.{name}", self.at) };
         if let Some(value) = fields.get(name) {
             return Ok(Some(self.child(value, at)));
@@ -162,12 +162,12 @@ impl<'a> Node<'a> {
     }
 
     fn list_of(&self, kafkas: &str) -> Result<Vec<Node<'a>>, Failure> {
-        let items = self.value.as_array().ok_or_else(|| self.is_not(kafkas, "a list"))?;
+        let items = self.value.as_array().ok_or_else(|| self.type_error(kafkas, "a list"))?;
         Ok(items.iter().enumerate().map(|(at, value)| self.child(value, format!("{}[{at}]", self.at))).collect())
     }
 
     pub(crate) fn text(&self) -> Result<String, Failure> {
-        self.value.as_str().map(str::to_owned).ok_or_else(|| self.is_not("`String` value", "a text"))
+        self.value.as_str().map(str::to_owned).ok_or_else(|| self.type_error("`String` value", "a text"))
     }
 
     /// Returns the value as a valid topic name. Kafka's tools leave that check to the broker.
@@ -188,7 +188,7 @@ impl<'a> Node<'a> {
             Value::String(text) if !self.is_compat => text.trim().parse().ok(),
             _ => None,
         };
-        number.ok_or_else(|| self.is_not(&format!("`{java_type}` value"), "a whole number"))
+        number.ok_or_else(|| self.type_error(&format!("`{java_type}` value"), "a whole number"))
     }
 }
 
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_names_are_read_as_people_write_them() {
+    fn accepts_quoted_numbers_and_any_field_case() {
         for text in [r#"{"partition":7}"#, "{\r\n\t\"Partition\" : \"7\"\r\n}\r\n"] {
             assert_eq!(partition(text, false), Ok(7), "{text}");
         }
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_has_a_place() {
+    fn errors_include_the_json_path() {
         for (text, error) in [
             ("", "the file is empty"),
             (r#"{"partition":7.5}"#, "f: partition: expected a whole number, not 7.5"),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_that_is_not_json_is_named_as_jackson_does() {
+    fn invalid_token_error_matches_jackson() {
         let message = jacksons_message("\n  nonsense here");
         assert!(message.starts_with("Unrecognized token 'nonsense': was expecting (JSON String"), "{message}");
         assert!(message.ends_with("line: 2, column: 3]"), "{message}");
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_to_save_a_file_reads_the_same() {
+    fn accepts_all_encodings_and_line_endings() {
         let dir = tempfile::tempdir().unwrap();
         let text = "{\"a\":\r\n1}\r\n";
         let utf16 = |to_bytes: fn(u16) -> [u8; 2]| format!("\u{feff}{text}").encode_utf16().flat_map(to_bytes).collect();

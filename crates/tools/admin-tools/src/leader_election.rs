@@ -73,7 +73,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let election_type = election_type(options)?;
     let scope = scope(session, options)?;
     let config = connect::admin_config(session, options, None).map_err(|error| match session.compat() {
-        true => connect::in_kafkas_words(error),
+        true => connect::to_kafka_error(error),
         false => error,
     })?;
     let config = config.or_default("default.api.timeout.ms", TIMEOUT_MS)?.or_default("request.timeout.ms", "15000")?;
@@ -98,14 +98,14 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         elect(session, admin, election_type, partitions).await
     });
     match result {
-        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(in_kafkas_words(session, error)?),
+        Err(error) if session.compat() && !is_broken_pipe(&error) => Err(kafka_error(session, error)?),
         other => other,
     }
 }
 
 /// Prints what Kafka's tool prints on standard output when the call fails. Returns the error that
 /// it prints on standard error.
-fn in_kafkas_words(session: &mut Session, error: anyhow::Error) -> anyhow::Result<anyhow::Error> {
+fn kafka_error(session: &mut Session, error: anyhow::Error) -> anyhow::Result<anyhow::Error> {
     if connect::is_unresolvable(&error) {
         return Ok(Failure::new(connect::NO_ADMIN_CLIENT).into());
     }
@@ -273,7 +273,7 @@ async fn elect(
                 &Failure::new(format!("{partition}: {error}")).caused_by(error).advise(ottla_cli::brokers::down(*id).message).into(),
             );
         } else {
-            session.report(&explained(partition, error).into());
+            session.report(&with_advice(partition, error).into());
         }
     }
     match session.compat() {
@@ -296,7 +296,7 @@ async fn down_preferred(admin: &Admin, partitions: impl Iterator<Item = &TopicPa
     found
 }
 
-fn explained(partition: &TopicPartition, error: &ClientError) -> Failure {
+fn with_advice(partition: &TopicPartition, error: &ClientError) -> Failure {
     let failure = Failure::new(format!("{partition}: {error}")).caused_by(error);
     match error.code() {
         Some(ErrorCode::PreferredLeaderNotAvailable) => failure.advise("the first replica is down or not in sync"),
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_reads_however_an_editor_saved_it() {
+    fn file_parses_in_any_editor_format() {
         let plain = "{\"partitions\":\r\n [{\"topic\": \"b\", \"partition\": 1},\r\n {\"partition\": 0, \"topic\": \"a\"}]}\r\n";
         let utf16: Vec<u8> = std::iter::once(0xfeff).chain(plain.encode_utf16()).flat_map(u16::to_le_bytes).collect();
         for content in [plain.as_bytes(), format!("\u{feff}{plain}").as_bytes(), &utf16] {
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_makes_no_sense_is_refused_with_the_reason() {
+    fn invalid_file_is_rejected_with_the_reason() {
         for (content, reason) in [
             ("nonsense", "FILE: not JSON: expected ident at line 1 column 2"),
             ("", "FILE: the file is empty"),

@@ -14,7 +14,7 @@ use indicatif::HumanBytes;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::brokers::Registered;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
-use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, java_json};
@@ -49,7 +49,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if session.compat() {
         options.require("describe")?;
     }
-    match work(session, options) {
+    match execute(session, options) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::caught(&error)),
         other => other,
     }
@@ -60,7 +60,7 @@ fn parts(list: Option<&str>) -> impl Iterator<Item = &str> {
     list.unwrap_or_default().split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
-fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let topics: BTreeSet<&str> = parts(options.value("topic-list")?).collect_set();
     let id = |text: &str| {
         let kafkas = format!("For input string: \"{text}\"");
@@ -70,7 +70,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let config = connect::admin_config(session, options, None)?;
     runtime()?.block_on(async {
         let admin = connect::admin(session, &config, "listNodes").await?;
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         let registered = Registered::of(&admin).await?;
         let running = registered.running();
         let unknown: BTreeSet<i32> = wanted.difference(&running).copied().collect_set();
@@ -85,7 +85,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             session.report(&failure.into());
         }
         if wanted.is_empty() && !session.compat() {
-            registered.warn_of_left_out(session);
+            registered.warn_offline(session);
         }
         let asked = if wanted.is_empty() { running } else { &wanted & &running };
         if session.format() == Format::Plain {
@@ -93,7 +93,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
         let ids: Vec<i32> = asked.iter().copied().collect();
         let results = session.with_progress("Reading log directories", admin.describe_log_dirs(&ids, None)).await;
-        let (brokers, mut exit) = answered(session, results)?;
+        let (brokers, mut exit) = collect_results(session, results)?;
         if !unknown.is_empty() {
             exit = Exit::FAILURE;
         }
@@ -124,7 +124,7 @@ fn has_topic(brokers: &Brokers, topic: &str) -> bool {
 }
 
 /// Returns the successful results and reports failed brokers, which compatibility mode makes fatal.
-fn answered(session: &mut Session, results: Results<i32, BTreeMap<String, LogDirDescription>>) -> anyhow::Result<(Brokers, Exit)> {
+fn collect_results(session: &mut Session, results: Results<i32, BTreeMap<String, LogDirDescription>>) -> anyhow::Result<(Brokers, Exit)> {
     let mut brokers = Brokers::new();
     let mut exit = Exit::SUCCESS;
     for (broker, result) in results {
@@ -173,14 +173,14 @@ fn size(bytes: i64) -> String {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Total {
+struct ReplicaTotals {
     replicas: usize,
     bytes: i64,
     /// How many replicas are moving to another directory.
     moving: usize,
 }
 
-impl Total {
+impl ReplicaTotals {
     fn add(&mut self, size: i64, is_moving: bool) {
         self.replicas += 1;
         self.bytes += size;
@@ -192,17 +192,17 @@ impl Total {
 fn print_tables(session: &mut Session, brokers: &Brokers, topics: &BTreeSet<&str>) -> anyhow::Result<()> {
     let mut directories = Table::new([
         number("BROKER"),
-        text("LOG-DIR").cut(Cut::Front),
+        text("LOG-DIR").cut(Elide::Front),
         number("REPLICAS"),
         number("SIZE"),
         number("FREE").optional(),
         text("STATE"),
     ]);
-    let mut by_topic: BTreeMap<&str, Total> = BTreeMap::new();
-    let mut all = Total::default();
+    let mut by_topic: BTreeMap<&str, ReplicaTotals> = BTreeMap::new();
+    let mut all = ReplicaTotals::default();
     for (broker, found) in brokers {
         for (path, directory) in found {
-            let mut total = Total::default();
+            let mut total = ReplicaTotals::default();
             for (partition, replica) in directory.replicas.iter() {
                 if !topics.is_empty() && !topics.contains(partition.topic.as_str()) {
                     continue;
@@ -228,8 +228,8 @@ fn print_tables(session: &mut Session, brokers: &Brokers, topics: &BTreeSet<&str
     if by_topic.is_empty() {
         return Ok(());
     }
-    let mut table = Table::new([text("TOPIC").cut(Cut::Middle), number("REPLICAS"), number("SIZE")]);
-    let mut by_size: Vec<(&str, Total)> = by_topic.into_iter().collect();
+    let mut table = Table::new([text("TOPIC").cut(Elide::Middle), number("REPLICAS"), number("SIZE")]);
+    let mut by_size: Vec<(&str, ReplicaTotals)> = by_topic.into_iter().collect();
     by_size.shared_sort_by_key(|(_, total)| -total.bytes);
     for (topic, total) in by_size {
         table.row([TableCell::from(topic), total.replicas.into(), size(total.bytes).into()]);

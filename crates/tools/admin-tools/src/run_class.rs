@@ -65,7 +65,7 @@ pub const CLASSES: &[(&str, &str, &[&str])] = &[
 ];
 
 /// Classes that Kafka has removed or that need Java, each with what to use instead.
-const GONE: &[(&str, &str)] = &[
+const REMOVED_CLASSES: &[(&str, &str)] = &[
     ("ConsumerOffsetChecker", "use kafka-consumer-groups --describe"),
     ("JmxTool", "there is no JMX; the broker serves its metrics over HTTP at metrics.listener"),
     ("PreferredReplicaLeaderElectionCommand", "use kafka-leader-election --election-type preferred"),
@@ -73,7 +73,7 @@ const GONE: &[(&str, &str)] = &[
 ];
 
 /// Prefixes of JVM options that only tune the VM or its logging, and are ignored.
-const WITHOUT_EFFECT: [&str; 4] = ["-X", "-Dlog4j", "-Dkafka.logs.dir=", "-Dcom.sun.management.jmxremote"];
+const IGNORED_JVM_FLAGS: [&str; 4] = ["-X", "-Dlog4j", "-Dkafka.logs.dir=", "-Dcom.sun.management.jmxremote"];
 
 fn command() -> Command {
     let command = args::command("kafka-run-class", "Run a tool by its Kafka class name")
@@ -99,7 +99,7 @@ pub fn resolve(session: &mut Session, words: &[OsString]) -> anyhow::Result<Opti
             // These two only name Java's log files.
             "-loggc" => {}
             "-name" => drop(words.pop_front()),
-            option if WITHOUT_EFFECT.iter().any(|start| option.starts_with(start)) => {}
+            option if IGNORED_JVM_FLAGS.iter().any(|start| option.starts_with(start)) => {}
             // A system property can hold credentials or a trust store, so do not ignore it.
             option if option.starts_with("-D") => {
                 let name = option.split('=').next().unwrap_or_default();
@@ -134,7 +134,7 @@ fn unknown(session: &Session, class: &str) -> Failure {
     let typed = class.rsplit('.').next().unwrap_or(class);
     let near = suggest::closest(typed, CLASSES.iter().map(|(_, current, _)| short(current)));
     let near = CLASSES.iter().find(|(_, current, _)| short(current) == typed || Some(short(current)) == near);
-    let advice = match (GONE.iter().find(|(gone, _)| *gone == typed), near) {
+    let advice = match (REMOVED_CLASSES.iter().find(|(gone, _)| *gone == typed), near) {
         (Some((_, instead)), _) => (*instead).to_owned(),
         (None, Some((_, current, _))) => format!("did you mean {current}?"),
         (None, None) => "ottla cannot run Java classes; see 'ottla help --all' for its tools".to_owned(),

@@ -25,7 +25,7 @@ pub enum Event {
     Key(KeyEvent),
     Pasted(String),
     /// The screen must be redrawn, because it was resized or the process was suspended.
-    Spoiled,
+    Redraw,
     /// The command must end with this code.
     Ended(Exit),
 }
@@ -37,7 +37,7 @@ const QUIT: Exit = Exit(131);
 enum State {
     Normal,
     /// Full-screen mode, with the original settings of standard input if that is a terminal.
-    Lent(Option<Termios>),
+    FullScreen(Option<Termios>),
 }
 
 static STATE: Mutex<State> = Mutex::new(State::Normal);
@@ -45,9 +45,9 @@ static PANIC: Notify = Notify::const_new();
 /// The number of running credential commands, which have exclusive use of the terminal.
 static COMMANDS: AtomicUsize = AtomicUsize::new(0);
 static COMMAND_ENDED: Notify = Notify::const_new();
-/// Locked while a key may be read, which is for [`READ_FOR`] at a time.
+/// Locked while a key may be read, which is for [`READ_TIMEOUT`] at a time.
 static READING: Mutex<()> = Mutex::new(());
-const READ_FOR: Duration = Duration::from_millis(200);
+const READ_TIMEOUT: Duration = Duration::from_millis(200);
 
 fn state() -> MutexGuard<'static, State> {
     STATE.lock()
@@ -68,7 +68,7 @@ impl Screen {
     pub fn open() -> io::Result<Screen> {
         static HOOK: Once = Once::new();
         HOOK.call_once(|| {
-            ottla_security::internal::wrap_commands(step_aside);
+            ottla_security::internal::wrap_commands(yield_terminal);
             let report = std::panic::take_hook();
             std::panic::set_hook(Box::new(move |panic| {
                 restore();
@@ -89,7 +89,7 @@ impl Screen {
             awaits_foreground: false,
             looks,
         };
-        lend()?;
+        enter_full_screen()?;
         if io::stdin().is_terminal() {
             // These blocking calls cannot be cancelled, so they run on detached threads.
             let keys = sender.clone();
@@ -114,10 +114,10 @@ impl Screen {
                     // running job.
                     self.awaits_foreground = termios::tcgetpgrp(io::stdout()).is_ok_and(|group| group != process::getpgrp());
                     if !self.awaits_foreground {
-                        return if lend().is_ok() { Event::Spoiled } else { Event::Ended(HUNG_UP) };
+                        return if enter_full_screen().is_ok() { Event::Redraw } else { Event::Ended(HUNG_UP) };
                     }
                 }
-                _ = self.resizes.recv() => return Event::Spoiled,
+                _ = self.resizes.recv() => return Event::Redraw,
                 Some(event) = self.input.recv() => return event,
             }
         }
@@ -131,7 +131,7 @@ impl Screen {
 
     /// Returns whether the screen is shown, which it is not in the background or after a panic.
     pub(crate) fn is_shown(&self) -> bool {
-        matches!(*state(), State::Lent(_))
+        matches!(*state(), State::FullScreen(_))
     }
 
     /// Writes raw terminal escape sequences. The caller must have escaped all text in them.
@@ -139,7 +139,7 @@ impl Screen {
         // The lock keeps a panic on another thread from restoring the terminal in between.
         let state = state();
         match *state {
-            State::Lent(_) => io::stdout().write_all(codes).and_then(|()| io::stdout().flush()),
+            State::FullScreen(_) => io::stdout().write_all(codes).and_then(|()| io::stdout().flush()),
             State::Normal => Ok(()),
         }
     }
@@ -151,15 +151,15 @@ impl Drop for Screen {
     }
 }
 
-fn lend() -> io::Result<()> {
+fn enter_full_screen() -> io::Result<()> {
     let mut state = state();
     if COMMANDS.load(Ordering::SeqCst) > 0 {
         return Ok(());
     }
     if matches!(*state, State::Normal) {
-        *state = State::Lent(io::stdin().is_terminal().then(|| termios::tcgetattr(io::stdin())).transpose()?);
+        *state = State::FullScreen(io::stdin().is_terminal().then(|| termios::tcgetattr(io::stdin())).transpose()?);
     }
-    if let State::Lent(Some(original)) = &*state {
+    if let State::FullScreen(Some(original)) = &*state {
         let mut by_key = original.clone();
         // ISIG stays on, so Ctrl-C and Ctrl-Z still send signals. Ctrl-S would look like a hang.
         by_key.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
@@ -173,7 +173,7 @@ fn lend() -> io::Result<()> {
 
 fn restore() {
     let mut state = state();
-    let State::Lent(original) = std::mem::replace(&mut *state, State::Normal) else { return };
+    let State::FullScreen(original) = std::mem::replace(&mut *state, State::Normal) else { return };
     // The terminal may be gone, and then there is nothing to restore.
     let _ = execute!(io::stdout(), style::ResetColor, event::DisableBracketedPaste);
     let _ = execute!(io::stdout(), terminal::EnableLineWrap, cursor::Show, terminal::LeaveAlternateScreen);
@@ -184,10 +184,10 @@ fn restore() {
 
 /// Hands the terminal to a credential command, which may prompt for a passphrase. Otherwise the
 /// screen would read some of its characters as key presses, and show them.
-fn step_aside(command: &dyn Fn()) {
+fn yield_terminal(command: &dyn Fn()) {
     COMMANDS.fetch_add(1, Ordering::SeqCst);
     drop(READING.lock());
-    let was_shown = matches!(*state(), State::Lent(_));
+    let was_shown = matches!(*state(), State::FullScreen(_));
     restore();
     let settings = termios::tcgetattr(io::stdin()).ok().filter(|_| was_shown);
     if was_shown {
@@ -230,10 +230,10 @@ fn next_input() -> io::Result<Option<event::Event>> {
     let reading = READING.lock();
     if COMMANDS.load(Ordering::SeqCst) > 0 {
         drop(reading);
-        std::thread::sleep(READ_FOR);
+        std::thread::sleep(READ_TIMEOUT);
         return Ok(None);
     }
-    event::poll(READ_FOR)?.then(event::read).transpose()
+    event::poll(READ_TIMEOUT)?.then(event::read).transpose()
 }
 
 /// Ends the command when its terminal is closed, even if no SIGHUP arrives. Crossterm would read the

@@ -11,7 +11,7 @@ use ottla_cli::exit::Usage;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 /// More partitions than a topic can have. A range of this length is a typing mistake.
-const TOO_MANY: usize = 1_000_000;
+const RANGE_LIMIT: usize = 1_000_000;
 
 /// A set of partition numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Partitions {
 
     /// Returns all numbers, or `None` if a range has no end or is too long for a topic.
     fn numbers(&self) -> Option<Vec<i32>> {
-        let are_few = self.0.iter().map(|range| range.len()).sum::<usize>() < TOO_MANY;
+        let are_few = self.0.iter().map(|range| range.len()).sum::<usize>() < RANGE_LIMIT;
         are_few.then(|| self.0.iter().cloned().flatten().collect())
     }
 }
@@ -74,7 +74,7 @@ pub(crate) fn topic_partitions(options: &Options, argument: &str) -> Result<Vec<
         Err(error) => error.0,
     };
     let ours = Usage(format!("'{argument}' is not TOPIC or TOPIC:PARTITION,..., as in orders:0,1"));
-    if options.is_worded_by_kafka() {
+    if options.uses_kafka_errors() {
         return Err(Usage(kafkas));
     }
     let (topic, partitions) = argument.split_once(':').ok_or_else(|| ours.clone())?;

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_says_which_unit_is_meant() {
+    fn config_name_determines_the_unit() {
         for (name, value, expected) in [
             ("retention.ms", "7d", "604800000"),
             ("retention.ms", "-1", "-1"),
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_ambiguous_or_not_whole_is_refused() {
+    fn ambiguous_or_fractional_values_are_rejected() {
         let message = |name, value| resolve(name, value).unwrap_err().to_string();
         assert_eq!(
             message("segment.bytes", "1GB"),

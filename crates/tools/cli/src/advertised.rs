@@ -1,7 +1,7 @@
 //! Explains an advertised address that the client cannot reach, and how to work around it.
 
 use ottla_client::internal::UnreachableListeners;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 
 /// The flag that maps the advertised addresses of a tool's cluster.
 pub const FLAG: &str = "connect-to";

@@ -14,14 +14,14 @@
 //!
 //! Beyond Kafka: users may shorten a name as long as it stays unambiguous, and `--execute=false` is
 //! rejected instead of read as `--execute`. The parser also understands flags of earlier releases
-//! (`former`), and the dashes and quotes of web pages (`pasted`). The short commands also have
-//! flags of one letter (`letters`).
+//! (`legacy_flags`), and the dashes and quotes of web pages (`pasted`). The short commands also have
+//! flags of one letter (`short_flags`).
 
 mod commands;
 mod connection;
-mod former;
+mod legacy_flags;
 mod later;
-mod letters;
+mod short_flags;
 mod misplaced;
 mod pasted;
 mod rewrite;
@@ -42,7 +42,7 @@ use rewrite::{Rewritten, rewrite};
 pub use commands::{Commands, ToolCommand};
 pub use connection::called_through_ottla;
 pub use misplaced::as_option;
-pub use rewrite::meant;
+pub use rewrite::resolve_flag;
 
 /// Defines a flag without a value.
 pub fn flag(name: &'static str, help: &'static str) -> Arg {
@@ -162,22 +162,22 @@ pub fn former_command_config(long: &'static str) -> Arg {
 pub const FORMER_COMMAND_CONFIG: &str = "former-command-config";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Takes {
+enum Arity {
     Nothing,
     Optional,
     Value,
     Values,
 }
 
-fn takes(arg: &Arg) -> Takes {
+fn arity(arg: &Arg) -> Arity {
     if !arg.get_action().takes_values() {
-        Takes::Nothing
+        Arity::Nothing
     } else if arg.get_num_args().is_some_and(|range| range.min_values() == 0) {
-        Takes::Optional
+        Arity::Optional
     } else if arg.get_num_args().is_some_and(|range| range.max_values() > 1) {
-        Takes::Values
+        Arity::Values
     } else {
-        Takes::Value
+        Arity::Value
     }
 }
 
@@ -260,12 +260,12 @@ impl Options {
     }
 
     /// Selects Kafka's error messages or ours.
-    pub fn worded_by_kafka(mut self, in_kafkas_words: bool) -> Options {
+    pub fn with_kafka_errors(mut self, in_kafkas_words: bool) -> Options {
         self.in_kafkas_words = in_kafkas_words;
         self
     }
 
-    pub fn is_worded_by_kafka(&self) -> bool {
+    pub fn uses_kafka_errors(&self) -> bool {
         self.in_kafkas_words
     }
 

@@ -49,7 +49,7 @@ impl Registered {
     }
 
     /// Warns that a result about all brokers lacks those that are down.
-    pub fn warn_of_left_out(&self, session: &mut Session) {
+    pub fn warn_offline(&self, session: &mut Session) {
         for id in self.down() {
             session.warn(down(id).advise("skipping it"));
         }

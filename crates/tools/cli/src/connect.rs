@@ -22,8 +22,8 @@ use super::profile;
 use super::session::{Session, runtime};
 
 pub use super::client_properties::read_properties;
-pub use super::connect_error::{ConnectError, NO_ADMIN_CLIENT, advice, in_kafkas_words, is_unresolvable, unwrapped};
-pub use waiting::{Client, call_limit, reach, reach_or_begin, reach_within};
+pub use super::connect_error::{ConnectError, NO_ADMIN_CLIENT, advice, to_kafka_error, is_unresolvable, unwrapped};
+pub use waiting::{Client, call_limit, reach, connect_or_defer, connect_within};
 
 pub fn describe_servers(config: &ClientConfig) -> String {
     config.bootstrap_servers().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
@@ -210,7 +210,7 @@ pub fn with_admin(
     work: impl AsyncFnOnce(&mut Session, &Admin) -> anyhow::Result<Exit>,
 ) -> anyhow::Result<Exit> {
     let result = admin_config(session, options, None).and_then(|config| with_client(session, &config, work));
-    result.map_err(|error| in_words_of_an_exception(session, error, call))
+    result.map_err(|error| as_java_exception(session, error, call))
 }
 
 /// Does the same as [`with_admin`] with a complete configuration.
@@ -222,7 +222,7 @@ pub fn with_client(
     let runtime = runtime()?;
     let result = runtime.block_on(async {
         let admin = reach::<Admin>(session, config).await?;
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         work(session, &admin).await
     });
     // Do not wait for pending DNS lookups.
@@ -238,7 +238,7 @@ pub fn timeout_message(error: &anyhow::Error) -> Option<String> {
 }
 
 /// In compatibility mode, converts an error to the exception that Kafka's tool gets from `call`.
-pub fn in_words_of_an_exception(session: &Session, error: anyhow::Error, call: &str) -> anyhow::Error {
+pub fn as_java_exception(session: &Session, error: anyhow::Error, call: &str) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         _ if !session.compat() || is_broken_pipe(&error) => error,
         Some(cause) if is_unreached(cause) => Failure::new(java_exception::exception(&no_node_assignment(call))).into(),

@@ -78,7 +78,7 @@ pub(crate) const CONFIG_EXCEPTION: &str = "org.apache.kafka.common.config.Config
 pub const NO_ADMIN_CLIENT: &str = "Failed to create new KafkaAdminClient";
 
 /// Converts a [`ConnectError`] to the message of Kafka's exception.
-pub fn in_kafkas_words(error: anyhow::Error) -> anyhow::Error {
+pub fn to_kafka_error(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ConnectError>() {
         Some(connect) => Failure::new(connect.kafka_message()).thrown_as(connect.kafka_class().map(str::to_owned)).into(),
         None => error,

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Write};
 
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::internal::sync::Mutex;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Consent {
         *self.state.lock() = State::Given;
     }
 
-    pub(crate) fn expect_question(&self) {
+    pub(crate) fn expect_prompt(&self) {
         let mut state = self.state.lock();
         if *state == State::Unasked {
             *state = State::Expected;
@@ -59,7 +59,7 @@ impl Consent {
 }
 
 fn answer(profile: &str) -> io::Result<bool> {
-    write!(io::stderr(), "This changes '{}'. Continue? [y/N] ", inert::line(profile))?;
+    write!(io::stderr(), "This changes '{}'. Continue? [y/N] ", escape::line(profile))?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     Ok(is_yes(&answer))

@@ -108,7 +108,7 @@ mod tests {
     use anyhow::Context;
 
     #[test]
-    fn a_closed_pipe_is_found_below_its_context() {
+    fn broken_pipe_is_detected_through_error_context() {
         let error = Err::<(), _>(io::Error::from(io::ErrorKind::BrokenPipe)).context("printing").unwrap_err();
         assert!(is_broken_pipe(&error));
         assert!(!is_broken_pipe(&anyhow::anyhow!("other")));

@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_what_decides_on_colour() {
+    fn color_settings_precedence() {
         let color = |asked, terminal, pairs: &[(&str, &str)]| wants_color(asked, terminal, &environment(pairs));
         assert!(color(None, true, &[]));
         assert!(!color(None, false, &[]));

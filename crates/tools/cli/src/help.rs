@@ -54,7 +54,7 @@ pub fn compatible_help(session: &mut Session, command: Command, by_argparse: boo
         return Ok(Exit::FAILURE);
     }
     if session.color() {
-        write!(session.out, "{}{examples}", terminal::own(&text.ansi().to_string()))?;
+        write!(session.out, "{}{examples}", terminal::trusted(&text.ansi().to_string()))?;
     } else {
         write!(session.out, "{text}{examples}")?;
     }

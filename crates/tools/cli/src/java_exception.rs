@@ -59,7 +59,7 @@ pub fn message(error: &anyhow::Error) -> String {
 
 /// Replaces an error's text with the result of [`message`].
 pub fn caught(error: &anyhow::Error) -> anyhow::Error {
-    Failure::new(message(error)).thrown_as(behind(error)).into()
+    Failure::new(message(error)).thrown_as(of_error(error)).into()
 }
 
 /// Returns the text of a Java exception, which is its class and its message.
@@ -74,7 +74,7 @@ pub fn exception(error: &ClientError) -> String {
 }
 
 /// Returns an error's Java exception, which scripts match on, with Kafka's message if known.
-pub fn behind(error: &anyhow::Error) -> Option<String> {
+pub fn of_error(error: &anyhow::Error) -> Option<String> {
     let typed = error.chain().find_map(|cause| {
         (cause.downcast_ref::<Failure>().and_then(|failure| failure.exception.clone()))
             .or_else(|| of_client(cause.downcast_ref()?))
@@ -89,7 +89,7 @@ pub fn behind(error: &anyhow::Error) -> Option<String> {
     })
 }
 
-/// As [`behind`], for the error of a client.
+/// As [`of_error`], for the error of a client.
 pub fn of_client(error: &ClientError) -> Option<String> {
     match error {
         ClientError::Api(_) => Some(exception(error)),
@@ -173,7 +173,7 @@ mod tests {
     use ottla_wire::protocol::error_code::ErrorCode;
 
     #[test]
-    fn context_does_not_hide_kafkas_words() {
+    fn error_context_keeps_the_kafka_message() {
         let error = thrown(ErrorCode::InvalidGroupId.into()).context("on the way");
         assert!(error.downcast_ref::<KafkaFailure>().is_some());
     }

@@ -11,7 +11,7 @@ pub fn text(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn texts_are_jacksons() {
+    fn output_matches_jackson() {
         for line in include_str!("../../../../tests/golden/json/cases.jsonl").lines() {
             let [_, _, _, doubles, _]: [String; 5] = serde_json::from_str(line).unwrap();
             // `serde_json` rounds an integer beyond 64 bits.

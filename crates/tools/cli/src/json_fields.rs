@@ -8,18 +8,18 @@ use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visit
 use crate::exit::{Failure, excerpt};
 
 /// Returns an error if an object in valid JSON has a field twice. Parsers keep only the last one.
-pub fn refuse_repeated_fields(text: &str, ignores_case: bool) -> Result<(), Failure> {
-    let checked = FieldsOnce { ignores_case }.deserialize(&mut serde_json::Deserializer::from_str(text));
+pub fn reject_duplicate_keys(text: &str, ignores_case: bool) -> Result<(), Failure> {
+    let checked = UniqueKeys { ignores_case }.deserialize(&mut serde_json::Deserializer::from_str(text));
     checked.map_err(|error| Failure::new(error.to_string()).advise("remove one of them"))
 }
 
 /// Visits a value and everything in it, and fails at the first repeated field.
 #[derive(Clone, Copy)]
-struct FieldsOnce {
+struct UniqueKeys {
     ignores_case: bool,
 }
 
-impl<'de> DeserializeSeed<'de> for FieldsOnce {
+impl<'de> DeserializeSeed<'de> for UniqueKeys {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -27,7 +27,7 @@ impl<'de> DeserializeSeed<'de> for FieldsOnce {
     }
 }
 
-impl<'de> Visitor<'de> for FieldsOnce {
+impl<'de> Visitor<'de> for UniqueKeys {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_address_that_nobody_named_counts_as_absent() {
+    fn only_the_fallback_address_counts_as_a_missing_local_broker() {
         let local = LocalBroker::default();
         assert!(!local.is_absent(&refused_at(ADDRESS)));
         assert!(local.is_absent(&refused_at(local.take())));

@@ -20,11 +20,11 @@ use crate::{local_broker, schema_registry};
 pub const URL: &str = "http://localhost:8081";
 
 /// Short, because another program on this port must not delay a command that needs no registry.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the registry on this machine, if the call names neither a cluster nor a registry.
 pub async fn find(session: &mut Session, options: &Options) -> Option<Registry> {
-    if !schema_registry::names_nothing(session, options) || !tokio::time::timeout(PATIENCE, is_of_local_broker()).await.ok()?? {
+    if !schema_registry::is_unconfigured(session, options) || !tokio::time::timeout(PROBE_TIMEOUT, is_of_local_broker()).await.ok()?? {
         return None;
     }
     schema_registry::find(session, options, &BTreeMap::from([(serdes::URL.to_owned(), URL.to_owned())])).ok()?.map(Registry::discovered)

@@ -21,7 +21,7 @@ const GRACE: Duration = Duration::from_secs(1);
 /// A client's notices about lost and recovered brokers, for a tool that prints them itself.
 pub struct Notices {
     lost: watch::Receiver<LostBrokers>,
-    told: LostBrokers,
+    reported: LostBrokers,
     waiting: VecDeque<String>,
     reachability: Arc<Reachability>,
     /// The flag that maps this cluster's addresses.
@@ -32,7 +32,7 @@ impl Notices {
     pub fn of(cluster: &Cluster) -> Notices {
         Notices {
             lost: cluster.lost_brokers(),
-            told: LostBrokers::new(),
+            reported: LostBrokers::new(),
             waiting: VecDeque::new(),
             reachability: reachability(cluster),
             flag: advertised::FLAG,
@@ -45,7 +45,7 @@ impl Notices {
             if let Some(notice) = self.waiting.pop_front() {
                 return notice;
             }
-            while *self.lost.borrow_and_update() == self.told {
+            while *self.lost.borrow_and_update() == self.reported {
                 if self.lost.changed().await.is_err() {
                     // The client is gone, so nothing will change any more.
                     std::future::pending::<()>().await;
@@ -55,18 +55,18 @@ impl Notices {
             let now = self.lost.borrow().clone();
             match self.reachability.unreported_diagnosis() {
                 Some(problem) => self.waiting.push_back(advertised::explain(&problem, self.flag)),
-                None => self.waiting.extend(notices(&self.told, &now, |server| self.reachability.has_reached(server))),
+                None => self.waiting.extend(notices(&self.reported, &now, |server| self.reachability.has_reached(server))),
             }
-            self.told = now;
+            self.reported = now;
         }
     }
 }
 
 /// Prints notices until it is dropped.
 #[must_use = "the notices end when this is dropped"]
-pub struct Printing(Option<AbortHandle>);
+pub struct NoticeGuard(Option<AbortHandle>);
 
-impl Drop for Printing {
+impl Drop for NoticeGuard {
     fn drop(&mut self) {
         if let Some(task) = &self.0 {
             task.abort();
@@ -76,19 +76,19 @@ impl Drop for Printing {
 
 impl Session {
     /// Prints notices about lost brokers until the guard is dropped, unless `--quiet` was given.
-    pub fn tell_of_lost_brokers(&self, cluster: &Cluster) -> Printing {
+    pub fn report_lost_brokers(&self, cluster: &Cluster) -> NoticeGuard {
         self.print_notices(Notices::of, cluster)
     }
 
-    /// Does the same as [`Session::tell_of_lost_brokers`] for the target cluster of a copy.
-    pub fn tell_of_lost_target_brokers(&self, cluster: &Cluster) -> Printing {
+    /// Does the same as [`Session::report_lost_brokers`] for the target cluster of a copy.
+    pub fn report_lost_target_brokers(&self, cluster: &Cluster) -> NoticeGuard {
         self.track_reachability(cluster, advertised::TARGET_FLAG);
         self.print_notices(|cluster| Notices { flag: advertised::TARGET_FLAG, ..Notices::of(cluster) }, cluster)
     }
 
-    fn print_notices(&self, notices_of: fn(&Cluster) -> Notices, cluster: &Cluster) -> Printing {
+    fn print_notices(&self, notices_of: fn(&Cluster) -> Notices, cluster: &Cluster) -> NoticeGuard {
         if self.has_quiet_flag() {
-            return Printing(None);
+            return NoticeGuard(None);
         }
         let mut notices = notices_of(cluster);
         let program = self.program().to_owned();
@@ -101,14 +101,14 @@ impl Session {
                 let _ = writeln!(io::stderr(), "{start}{program}: {notice}");
             }
         });
-        Printing(Some(printing.abort_handle()))
+        NoticeGuard(Some(printing.abort_handle()))
     }
 }
 
 /// Returns a notice for each change since the last notices.
-fn notices(told: &LostBrokers, now: &LostBrokers, was_reached: impl Fn(&str) -> bool) -> Vec<String> {
-    let lost = now.iter().filter(|(server, _)| !told.contains_key(*server));
-    let back = told.keys().filter(|server| !now.contains_key(*server));
+fn notices(reported: &LostBrokers, now: &LostBrokers, was_reached: impl Fn(&str) -> bool) -> Vec<String> {
+    let lost = now.iter().filter(|(server, _)| !reported.contains_key(*server));
+    let back = reported.keys().filter(|server| !now.contains_key(*server));
     let lost = lost
         .map(|(server, reason)| format!("{} {server}: {reason}; trying again", if was_reached(server) { "lost" } else { "cannot reach" }));
     lost.chain(back.map(|server| format!("{server} is back"))).collect()
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_outage_is_told_once() {
+    fn each_outage_is_reported_once() {
         let lost = |servers: &[&str]| servers.iter().map(|server| ((*server).to_owned(), "connection refused".to_owned())).collect();
         let (none, a, b): (LostBrokers, LostBrokers, LostBrokers) = (lost(&[]), lost(&["a:1"]), lost(&["b:2"]));
         assert_eq!(notices(&none, &a, |_| true), ["lost a:1: connection refused; trying again"]);

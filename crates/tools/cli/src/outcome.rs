@@ -39,7 +39,7 @@ impl Outcome {
         if !self.several || session.compat() {
             return Err(error);
         }
-        self.exit = session.report(&Failure::new(format!("{name}: {error}")).thrown_as(java_exception::behind(&error)).into());
+        self.exit = session.report(&Failure::new(format!("{name}: {error}")).thrown_as(java_exception::of_error(&error)).into());
         Ok(())
     }
 

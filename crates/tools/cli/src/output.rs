@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use comfy_table::{Attribute, Cell, CellAlignment, Color, ContentArrangement, Table as Drawing, presets};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::internal::Collect;
 use serde::Serialize;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::session::Session;
-use super::terminal::own;
+use super::terminal::trusted;
 
 pub use super::format::Format;
 pub use super::terminal::printable;
@@ -45,7 +45,7 @@ pub fn paint(text: &str, tone: Tone, color: bool) -> String {
         Tone::Quiet => "2",
         Tone::Strong => "1",
     };
-    own(&format!("\u{1b}[{code}m{}\u{1b}[0m", printable(text)))
+    trusted(&format!("\u{1b}[{code}m{}\u{1b}[0m", printable(text)))
 }
 
 /// Returns a cell in the same colour that [`paint`] uses for the tone.
@@ -81,7 +81,7 @@ impl TableCell {
 
 /// Which part of an overlong string is replaced by an ellipsis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cut {
+pub enum Elide {
     End,
     /// For names, because both their beginnings and their ends are needed to distinguish them. They
     /// say what a row is about, so other columns shrink first.
@@ -97,17 +97,17 @@ pub struct Column {
     short_heading: &'static str,
     /// Numbers are right-aligned and never truncated.
     numeric: bool,
-    cut: Cut,
+    cut: Elide,
     optional: bool,
     whole: bool,
 }
 
 pub const fn text(heading: &'static str) -> Column {
-    Column { heading, short_heading: heading, numeric: false, cut: Cut::End, optional: false, whole: false }
+    Column { heading, short_heading: heading, numeric: false, cut: Elide::End, optional: false, whole: false }
 }
 
 pub const fn number(heading: &'static str) -> Column {
-    Column { heading, short_heading: heading, numeric: true, cut: Cut::End, optional: false, whole: false }
+    Column { heading, short_heading: heading, numeric: true, cut: Elide::End, optional: false, whole: false }
 }
 
 impl Column {
@@ -116,7 +116,7 @@ impl Column {
         Column { short_heading, ..self }
     }
 
-    pub const fn cut(self, cut: Cut) -> Column {
+    pub const fn cut(self, cut: Elide) -> Column {
         Column { cut, ..self }
     }
 
@@ -148,9 +148,9 @@ pub struct Table {
 pub const GAP: usize = 2;
 /// The width at which truncated cells usually stay distinct. Below it, optional columns are
 /// dropped.
-const READABLE: usize = 20;
+const READABLE_WIDTH: usize = 20;
 /// A text column does not become narrower than this while another one is wider.
-const NARROWEST: usize = 8;
+const MIN_WIDTH: usize = 8;
 
 const NOTE_INDENT: &str = "    ";
 
@@ -173,7 +173,7 @@ impl Table {
     fn push(&mut self, mut cells: Vec<TableCell>) {
         debug_assert_eq!(cells.len(), self.columns.len(), "a row has a cell for each column");
         for cell in &mut cells {
-            if cell.text.contains(inert::is_obeyed) {
+            if cell.text.contains(escape::is_terminal_control) {
                 cell.text = printable(&cell.text);
             }
         }
@@ -193,7 +193,7 @@ impl Table {
         let natural = |at: usize, short: bool| content[at].max(self.columns[at].heading(short).width());
         let readable = |at: usize, short: bool| {
             let width = natural(at, short);
-            if self.columns[at].numeric || self.columns[at].cut == Cut::Middle { width } else { width.min(READABLE) }
+            if self.columns[at].numeric || self.columns[at].cut == Elide::Middle { width } else { width.min(READABLE_WIDTH) }
         };
         let fits = |widths: &mut dyn Iterator<Item = usize>| {
             limit.is_none_or(|limit| widths.map(|width| width + GAP).sum::<usize>() <= limit + GAP)
@@ -210,8 +210,8 @@ impl Table {
             }
         }
         let mut columns: Vec<(usize, usize)> = shown.into_iter().map(|at| (at, natural(at, short))).collect();
-        const ALL: &[Cut] = &[Cut::End, Cut::Middle, Cut::Front];
-        let steps: [(&[Cut], usize); 4] = [(&[Cut::End, Cut::Front], READABLE), (&[Cut::Front], NARROWEST), (ALL, NARROWEST), (ALL, 1)];
+        const ALL: &[Elide] = &[Elide::End, Elide::Middle, Elide::Front];
+        let steps: [(&[Elide], usize); 4] = [(&[Elide::End, Elide::Front], READABLE_WIDTH), (&[Elide::Front], MIN_WIDTH), (ALL, MIN_WIDTH), (ALL, 1)];
         for (cuts, narrowest) in steps {
             let may_shrink = |column: &Column| !column.numeric && cuts.contains(&column.cut);
             while !fits(&mut columns.iter().map(|&(_, width)| width)) {
@@ -284,7 +284,7 @@ impl Table {
         let mut text = String::new();
         for (number, line) in drawing.lines().enumerate() {
             // Cells are already escaped, so the only escape sequences in the line are its colors.
-            text.push_str(&if color { own(line.trim_end()) } else { line.trim_end().to_owned() });
+            text.push_str(&if color { trusted(line.trim_end()) } else { line.trim_end().to_owned() });
             text.push('\n');
             text.extend(across.get(&number).into_iter().flatten().flat_map(|line| [line.as_str(), "\n"]));
         }
@@ -326,15 +326,15 @@ pub fn pieces(text: &str, width: usize) -> Vec<String> {
 }
 
 /// Truncates `text` to `width` terminal columns, replacing the removed part with an ellipsis.
-pub fn cut(text: &str, width: usize, part: Cut) -> String {
+pub fn cut(text: &str, width: usize, part: Elide) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
     let room = width.saturating_sub(1);
     let (front, back) = match part {
-        Cut::End => (room, 0),
-        Cut::Middle => (room.div_ceil(2), room / 2),
-        Cut::Front => (0, room),
+        Elide::End => (room, 0),
+        Elide::Middle => (room.div_ceil(2), room / 2),
+        Elide::Front => (0, room),
     };
     let as_many_as_fit = |characters: &mut dyn Iterator<Item = char>, room: usize| -> Vec<char> {
         let mut used = 0;
@@ -403,7 +403,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_aligns_numbers_right_and_cuts_the_widest_text_only() {
+    fn right_aligns_numbers_and_truncates_only_the_widest_column() {
         let mut table = Table::new([text("TOPIC"), number("LAG"), text("HOST")]);
         table.row([TableCell::from("a-rather-long-topic-name"), 1234567.into(), "/10.0.0.1".into()]);
         table.row([TableCell::from("b"), 5.into(), "-".into()]);
@@ -422,11 +422,11 @@ mod tests {
     }
 
     #[test]
-    fn a_narrow_terminal_loses_optional_columns_then_long_headings_then_letters() {
+    fn narrow_table_drops_columns_then_shortens_headings_then_truncates() {
         let mut table = Table::new([
-            text("TOPIC").cut(Cut::Middle),
+            text("TOPIC").cut(Elide::Middle),
             number("CURRENT-OFFSET").or("OFFSET"),
-            text("MEMBER").cut(Cut::Front),
+            text("MEMBER").cut(Elide::Front),
             text("HOST").optional(),
             text("CLIENT").optional(),
         ]);
@@ -454,13 +454,13 @@ mod tests {
         table.row(["注文-読者", "1"].map(TableCell::from));
         table.row(["a\u{1b}[2Jb", "2"].map(TableCell::from));
         assert_eq!(table.render(None, false), "GROUP        LAG\n注文-読者      1\na\\u001b[2Jb    2\n");
-        assert_eq!(cut("注文-読者", 6, Cut::End), "注文-…");
-        assert_eq!(cut("注文-読者", 6, Cut::Front), "…-読者");
-        assert_eq!(cut("abcdefgh", 6, Cut::Middle), "abc…gh");
+        assert_eq!(cut("注文-読者", 6, Elide::End), "注文-…");
+        assert_eq!(cut("注文-読者", 6, Elide::Front), "…-読者");
+        assert_eq!(cut("abcdefgh", 6, Elide::Middle), "abc…gh");
     }
 
     #[test]
-    fn colours_are_the_plain_ones() {
+    fn uses_normal_not_bright_colors() {
         let mut table = Table::new([number("LAG"), text("STATE")]);
         table.row([TableCell::toned(5, Tone::Warning), TableCell::toned("ok", Tone::Good)]);
         assert_eq!(
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn padding_is_javas() {
+    fn padding_matches_java() {
         assert_eq!(pad(&[("GROUP", 8), ("LAG", 5), ("x", 0)]), "GROUP    LAG   x");
         assert_eq!(pad(&[("longer than that", 8), ("", 3)]), "longer than that    ");
     }

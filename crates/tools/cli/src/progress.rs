@@ -16,24 +16,24 @@ pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
 /// A future that polls a background future alongside the work, and drops it when the work ends.
 #[must_use = "the work runs only when it is awaited"]
-pub struct Accompanied<'a, T> {
+pub struct WithProgress<'a, T> {
     work: Boxed<'a, T>,
-    companion: Option<Boxed<'a, ()>>,
+    background: Option<Boxed<'a, ()>>,
 }
 
-impl<'a, T> Accompanied<'a, T> {
-    pub(crate) fn new(work: Boxed<'a, T>, companion: Boxed<'a, ()>) -> Accompanied<'a, T> {
-        Accompanied { work, companion: Some(companion) }
+impl<'a, T> WithProgress<'a, T> {
+    pub(crate) fn new(work: Boxed<'a, T>, background: Boxed<'a, ()>) -> WithProgress<'a, T> {
+        WithProgress { work, background: Some(background) }
     }
 }
 
-impl<T> Future for Accompanied<'_, T> {
+impl<T> Future for WithProgress<'_, T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
         let polled = self.work.as_mut().poll(context);
-        if polled.is_ready() || self.companion.as_mut().is_some_and(|companion| companion.as_mut().poll(context).is_ready()) {
-            self.companion = None;
+        if polled.is_ready() || self.background.as_mut().is_some_and(|background| background.as_mut().poll(context).is_ready()) {
+            self.background = None;
         }
         polled
     }
@@ -69,22 +69,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_work_outlives_its_companion_but_not_the_other_way_round() {
+    fn only_the_main_future_decides_completion() {
         let mut context = Context::from_waker(Waker::noop());
-        for companion_ends in [false, true] {
+        for service_exits in [false, true] {
             let (finish, work) = oneshot::channel();
             let alive = Rc::new(());
             let held = Rc::clone(&alive);
-            let companion = async move {
+            let background = async move {
                 let _held = held;
-                if !companion_ends {
+                if !service_exits {
                     pending::<()>().await;
                 }
             };
-            let mut both = Accompanied::new(Box::pin(work), Box::pin(companion));
+            let mut both = WithProgress::new(Box::pin(work), Box::pin(background));
             assert!(Pin::new(&mut both).poll(&mut context).is_pending());
             assert!(Pin::new(&mut both).poll(&mut context).is_pending());
-            assert_eq!(Rc::strong_count(&alive), if companion_ends { 1 } else { 2 });
+            assert_eq!(Rc::strong_count(&alive), if service_exits { 1 } else { 2 });
             finish.send(7).unwrap();
             assert_eq!(Pin::new(&mut both).poll(&mut context), Poll::Ready(Ok(7)));
             assert_eq!(Rc::strong_count(&alive), 1);

@@ -64,7 +64,7 @@ pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyho
         };
     };
     let withheld = || "not sending the credentials from the properties, because they are for a different schema registry".to_owned();
-    let notice = notice.or_else(|| (is_withheld && !has_login(&properties)).then(withheld));
+    let notice = notice.or_else(|| (is_withheld && !has_credentials(&properties)).then(withheld));
     let mut config = RegistryConfig::new(&properties)?;
     config.call_limit = session.wait_limit();
     for warning in config.warnings.iter().chain(&notice) {
@@ -80,7 +80,7 @@ pub fn require(session: &mut Session, options: &Options, own: &Properties) -> an
 }
 
 /// Returns whether the command uses the default local broker and has no registry setting.
-pub(crate) fn names_nothing(session: &Session, options: &Options) -> bool {
+pub(crate) fn is_unconfigured(session: &Session, options: &Options) -> bool {
     let is_naming =
         |key: &String| BOOTSTRAP_PROPERTIES.contains(&key.as_str()) || (is_registry_property(key) && key != serdes::RULES_DISABLED);
     session.local_broker().is_some_and(|local| !local.is_ruled_out())
@@ -158,8 +158,8 @@ fn merge(layers: Vec<Properties>) -> (Properties, bool) {
     for layer in layers {
         let own = urls(&merged);
         if !own.is_empty() && !urls(&layer).iter().all(|url| own.iter().any(|own| own.covers(url))) {
-            is_withheld |= has_login(&merged);
-            merged.retain(|key, _| !serdes::is_login_property(key));
+            is_withheld |= has_credentials(&merged);
+            merged.retain(|key, _| !serdes::is_auth_property(key));
         }
         overlay(&mut merged, layer);
     }
@@ -170,8 +170,8 @@ const TRUSTSTORE: &str = "schema.registry.ssl.truststore.";
 
 /// Overlays `upper` on `lower`. Credentials and truststore settings are each replaced as a whole.
 fn overlay(lower: &mut Properties, upper: Properties) {
-    if has_login(&upper) {
-        lower.retain(|key, _| !(serdes::is_credential(key) || (serdes::is_login_property(key) && key.ends_with(".source"))));
+    if has_credentials(&upper) {
+        lower.retain(|key, _| !(serdes::is_credential(key) || (serdes::is_auth_property(key) && key.ends_with(".source"))));
     }
     if upper.contains_key(&format!("{TRUSTSTORE}type")) && upper.contains_key(&format!("{TRUSTSTORE}location")) {
         lower.retain(|key, _| !key.starts_with(TRUSTSTORE));
@@ -179,7 +179,7 @@ fn overlay(lower: &mut Properties, upper: Properties) {
     lower.extend(upper);
 }
 
-fn has_login(properties: &Properties) -> bool {
+fn has_credentials(properties: &Properties) -> bool {
     properties.keys().any(|key| serdes::is_credential(key)) || urls(properties).iter().any(|url| url.user_info.is_some())
 }
 
@@ -217,7 +217,7 @@ fn choose(
             let failure = Failure::new(format!("KAFKA_PROFILE selects '{name}', but {VARIABLE} points to a different schema registry"));
             return Err(failure.advise(format!("unset one of them, or add --profile {name}")).into());
         }
-        let is_missed = profile.by != ChosenBy::Use && has_login(&properties) && !has_login(&given);
+        let is_missed = profile.by != ChosenBy::Use && has_credentials(&properties) && !has_credentials(&given);
         return Ok(Some((
             given,
             is_missed.then(|| format!("not sending the credentials of profile '{name}' to a different schema registry")),
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_profiles_login_goes_only_to_its_own_registry() {
+    fn profile_credentials_go_only_to_its_registry() {
         for by in [ChosenBy::Flag, ChosenBy::Variable, ChosenBy::Use] {
             assert_eq!(chosen("", None, PROFILE, by), "ann:p k https://own");
             assert_eq!(chosen("schema.registry.url=https://OWN:443/", None, PROFILE, by), "ann:p k https://OWN:443/");
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_files_login_goes_only_to_the_registry_that_the_file_names() {
+    fn file_credentials_go_only_to_its_registry() {
         let login = |file: &str, url: &str| {
             let typed = Properties::from([(URL.to_owned(), url.to_owned())]);
             let (merged, is_withheld) = merge(vec![ottla_wire::common::properties::parse(file).unwrap(), typed]);
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn the_variable_stands_between_a_named_profile_and_the_one_in_use() {
+    fn env_var_overrides_the_current_but_not_a_named_profile() {
         let with_variable = |by| chosen("", Some("http://other"), PROFILE, by);
         assert_eq!(with_variable(ChosenBy::Flag), "ann:p k https://own");
         assert!(with_variable(ChosenBy::Variable).ends_with("unset one of them, or add --profile prod"));
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_line_replaces_the_login_or_turns_the_registry_off() {
+    fn flags_override_credentials_or_disable_the_registry() {
         assert_eq!(chosen("bearer.auth.token=t", None, PROFILE, ChosenBy::Use), "t k https://own");
         assert_eq!(chosen("schema.registry.url=", Some("http://other"), PROFILE, ChosenBy::Use), "");
     }
@@ -290,7 +290,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let prod = r#"{"properties": {"bootstrap.servers": "127.0.0.1:2", "schema.registry.url": "http://127.0.0.1:1"}, "readOnly": true}"#;
         std::fs::write(home.path().join("profiles.json"), format!(r#"{{"current": "prod", "profiles": {{"prod": {prod}}}}}"#)).unwrap();
-        let mut session = Session::unheard([("KAFKA_CONFIG_DIR".to_owned(), home.path().display().to_string())].into());
+        let mut session = Session::for_test([("KAFKA_CONFIG_DIR".to_owned(), home.path().display().to_string())].into());
         let command = crate::args::command("tool", "").args(crate::args::connection_args()).args(args());
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         let options = Options::parse(crate::args::with_general_args(command), &words, false).unwrap();

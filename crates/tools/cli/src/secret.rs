@@ -30,29 +30,29 @@ pub fn ask(session: &mut Session, question: &str) -> anyhow::Result<Option<Strin
         let failure = Failure::new("cannot prompt for a password without a terminal");
         return Err(failure.advise("use --password-file FILE, which may be /dev/stdin").into());
     }
-    let Some(password) = read_unseen(session, &format!("{question}: "))? else { return Ok(None) };
-    let Some(repeated) = read_unseen(session, "The same again: ")? else { return Ok(None) };
+    let Some(password) = read_hidden(session, &format!("{question}: "))? else { return Ok(None) };
+    let Some(repeated) = read_hidden(session, "The same again: ")? else { return Ok(None) };
     if password == repeated { Ok(Some(password)) } else { Err(Failure::new("the passwords do not match; nothing was changed").into()) }
 }
 
 /// Restores the terminal's settings when it is dropped.
-struct Unseen(Termios);
+struct EchoGuard(Termios);
 
-impl Drop for Unseen {
+impl Drop for EchoGuard {
     fn drop(&mut self) {
         // If this fails, there is no terminal any more.
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
     }
 }
 
-fn read_unseen(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
+fn read_hidden(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
     write!(session.err, "{question}").and_then(|()| session.err.flush()).context("cannot ask")?;
     let before = tcgetattr(io::stdin()).context("cannot ask")?;
     let mut by_key = before.clone();
     // Read Ctrl-C as a key, because a signal would leave echo disabled.
     by_key.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
     tcsetattr(io::stdin(), OptionalActions::Now, &by_key).context("cannot ask")?;
-    let restored = Unseen(before);
+    let restored = EchoGuard(before);
     let typed = typed(io::stdin().lock());
     drop(restored);
     writeln!(session.err).context("cannot ask")?;
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_that_edit_a_line_work_unseen_too() {
+    fn line_editing_works_without_echo() {
         let typed = |keys: &str| typed(keys.as_bytes()).unwrap();
         assert_eq!(typed("secret\rrest").as_deref(), Some("secret"));
         assert_eq!(typed("aé\u{7f}b\n").as_deref(), Some("ab"));

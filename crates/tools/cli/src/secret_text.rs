@@ -9,9 +9,9 @@ pub const HIDDEN: &str = "[hidden]";
 pub fn is_secret(name: &str) -> bool {
     const PARTS: [&str; 11] =
         ["passw", "pasw", "passphrase", "secret", "jaas", "keystore.key", "key.pem", "oauthbearer.config", "token", "hmac", "user.info"];
-    const HARMLESS_ENDS: [&str; 4] = [".url", "file", ".ms", "tokenauth"];
+    const SAFE_SUFFIXES: [&str; 4] = [".url", "file", ".ms", "tokenauth"];
     let name = name.to_ascii_lowercase();
-    PARTS.iter().any(|part| name.contains(part)) && !HARMLESS_ENDS.iter().any(|end| name.ends_with(end))
+    PARTS.iter().any(|part| name.contains(part)) && !SAFE_SUFFIXES.iter().any(|end| name.ends_with(end))
 }
 
 /// Returns the name of each secret in the text, and all that follows its `=`.
@@ -31,7 +31,7 @@ pub fn hide(text: &str) -> String {
 }
 
 /// Returns the `USER:PASSWORD@` of each URL in the text.
-pub fn logins(text: &str) -> impl Iterator<Item = &str> {
+pub fn url_credentials(text: &str) -> impl Iterator<Item = &str> {
     text.split("://").skip(1).filter_map(|rest| Some(&rest[..=rest.rfind('@')?])).filter(|login| login.contains(':'))
 }
 
@@ -46,7 +46,7 @@ pub fn shown_value(name: &str, value: &str) -> String {
     if is_secret(name) {
         return HIDDEN.to_owned();
     }
-    logins(value).fold(value.to_owned(), |shown, login| shown.replace(login, &format!("{HIDDEN}@")))
+    url_credentials(value).fold(value.to_owned(), |shown, login| shown.replace(login, &format!("{HIDDEN}@")))
 }
 
 /// The flags whose values may contain secrets.
@@ -71,7 +71,7 @@ pub fn warning(flag: &str, value: &str) -> Option<String> {
         |(name, rest): (&str, &str)| !name.contains("jaas") && !is_command(name) && !rest.trim_start_matches(['"', '\'']).starts_with("${");
     let way_out = match flag {
         "hmac" if !value.is_empty() && !value.starts_with('@') => "use --hmac @FILE",
-        "schema-registry" if logins(value).next().is_some() => "use --schema-registry-user and --schema-registry-password-file",
+        "schema-registry" if url_credentials(value).next().is_some() => "use --schema-registry-user and --schema-registry-password-file",
         "schema-registry-user" if value.contains(':') => "use --schema-registry-password-file",
         _ if !secrets(value).any(is_spelt_out) => return None,
         "add-scram" => "use password-file=FILE instead",

@@ -71,23 +71,23 @@ fn select_by(all: &[Candidate], wanted: &[String], exclude_internal: bool, rule:
     Ok(selection)
 }
 
-struct Found<'a> {
+struct TopicMatches<'a> {
     matches: Vec<&'a Candidate>,
     by_pattern: bool,
 }
 
-fn match_one<'a>(all: &'a [Candidate], argument: &str, rule: Names) -> Result<Found<'a>, Failure> {
+fn match_one<'a>(all: &'a [Candidate], argument: &str, rule: Names) -> Result<TopicMatches<'a>, Failure> {
     let names_first = rule != Names::ArePatterns;
     if names_first {
         if let Some(exact) = all.iter().find(|candidate| candidate.name == argument) {
-            return Ok(Found { matches: vec![exact], by_pattern: false });
+            return Ok(TopicMatches { matches: vec![exact], by_pattern: false });
         }
         // If every item in a comma-separated list is the name of a topic, the list is not a
         // pattern.
         let parts: Option<Vec<&Candidate>> =
             argument.split(',').map(|part| all.iter().find(|candidate| candidate.name == part.trim())).collect();
         if let Some(matches) = parts {
-            return Ok(Found { matches, by_pattern: false });
+            return Ok(TopicMatches { matches, by_pattern: false });
         }
     }
     let mut pattern = pattern_text(argument);
@@ -106,7 +106,7 @@ fn match_one<'a>(all: &'a [Candidate], argument: &str, rule: Names) -> Result<Fo
         }
     }
     let by_pattern = !matches.iter().all(|candidate| candidate.name == argument);
-    Ok(Found { matches, by_pattern })
+    Ok(TopicMatches { matches, by_pattern })
 }
 
 /// Normalizes a pattern as Kafka does: commas become `|`; spaces and outer quotes are removed.
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exact_name_goes_before_a_pattern() {
+    fn exact_name_takes_precedence_over_a_pattern() {
         assert_eq!(names(&["a.b"], true), ["a.b"]);
         assert_eq!(names(&["a.b"], false), ["a.b", "axb"]);
         assert_eq!(names(&["a.b,orders"], true), ["a.b", "orders"]);
@@ -194,14 +194,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named_with_what_is_near() {
+    fn missing_topic_error_suggests_a_similar_name() {
         let selection = select(&all(), &["oders".into(), "axb".into()], false, true).unwrap();
         assert_eq!((selection.names, selection.missing), (vec!["axb".to_owned()], vec!["oders".to_owned()]));
         assert_eq!(does_not_exist("oders", &all(), false).to_string(), "topic 'oders' does not exist; did you mean 'orders'?");
     }
 
     #[test]
-    fn patterns_and_names_are_told_apart() {
+    fn distinguishes_patterns_from_names() {
         assert!(select(&all(), &["orders.*".into()], false, true).unwrap().by_pattern);
         assert!(!select(&all(), &["orders".into()], false, true).unwrap().by_pattern);
         let message = |names_first| select(&all(), &["[a".into()], false, names_first).unwrap_err().to_string();

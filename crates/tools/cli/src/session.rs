@@ -17,7 +17,7 @@ use std::time::Duration;
 use anyhow::Context;
 use ottla_client::internal::{Reachability, UnreachableListeners, reachability};
 use ottla_client::{ClientError, Cluster};
-use ottla_wire::common::{inert, loggers};
+use ottla_wire::common::{escape, loggers};
 use ottla_wire::internal::{Collect, SharedSort};
 
 use super::args::Options;
@@ -26,8 +26,8 @@ use super::consent::{Consent, is_yes};
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::format::{Format, wants_color};
 use super::local_broker::{self, LocalBroker};
-use super::progress::{self, Accompanied, Boxed};
-use super::terminal::{Guarded, printable};
+use super::progress::{self, WithProgress, Boxed};
+use super::terminal::{EscapingWriter, printable};
 use super::{advertised, denied, java_exception, secret_text};
 
 /// How long to wait before notifying the user of an unresponsive cluster or a missing topic.
@@ -97,11 +97,11 @@ impl Session {
         let environment =
             std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect_map();
         let out = BufWriter::new(io::stdout());
-        let out: Box<dyn Write + Send> = if terminals.stdout { Box::new(Guarded::output(out)) } else { Box::new(out) };
+        let out: Box<dyn Write + Send> = if terminals.stdout { Box::new(EscapingWriter::output(out)) } else { Box::new(out) };
         let mut session = Session::new(out, Box::new(io::stderr()), terminals, environment, program, usage_exit);
         // Escape standard error even in a pipe, because it usually ends up in a log.
         if terminals.stderr || !session.compat {
-            session.err = Box::new(Guarded::errors(io::stderr()));
+            session.err = Box::new(EscapingWriter::errors(io::stderr()));
         }
         session
     }
@@ -146,7 +146,7 @@ impl Session {
     }
 
     /// Creates a session for tests of arguments. It has no terminal, and its output is discarded.
-    pub fn unheard(environment: BTreeMap<String, String>) -> Session {
+    pub fn for_test(environment: BTreeMap<String, String>) -> Session {
         Session::new(Box::new(io::sink()), Box::new(io::sink()), Terminals::default(), environment, "tool".to_owned(), Exit::FAILURE)
     }
 
@@ -190,7 +190,7 @@ impl Session {
     pub fn default_to_local_broker(&mut self) {
         self.local_broker = Some(Arc::default());
         if std::mem::take(&mut self.compat) && !self.terminals.stderr {
-            self.err = Box::new(Guarded::errors(std::mem::replace(&mut self.err, Box::new(io::sink()))));
+            self.err = Box::new(EscapingWriter::errors(std::mem::replace(&mut self.err, Box::new(io::sink()))));
         }
     }
 
@@ -227,7 +227,7 @@ impl Session {
     }
 
     /// Limits the wait for the first connection, and each call after it.
-    pub fn limit_waits(&mut self, limit: Option<Duration>) {
+    pub fn set_wait_limit(&mut self, limit: Option<Duration>) {
         self.wait_limit = limit;
     }
 
@@ -319,7 +319,7 @@ impl Session {
     pub fn hide_secrets_of(&mut self, words: &[String]) {
         let named = words.iter().flat_map(|word| secret_text::secrets(word)).map(|(name, rest)| format!("{name}={rest}"));
         self.secrets = named.map(|secret| (secret.clone(), secret_text::hide(&secret))).collect();
-        let logins = words.iter().flat_map(|word| secret_text::logins(word));
+        let logins = words.iter().flat_map(|word| secret_text::url_credentials(word));
         self.secrets.extend(logins.map(|login| (login.to_owned(), format!("{}@", secret_text::HIDDEN))));
         self.secrets.shared_sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
     }
@@ -353,7 +353,7 @@ impl Session {
         let message = self.wording.iter().fold(message, |message, (phrase, ours)| message.replace(phrase, ours));
         let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
         self.has_advised |= advice.is_some();
-        Failure { message: if self.compat { message } else { inert::line(&message).into_owned() }, advice, exception: None }
+        Failure { message: if self.compat { message } else { escape::line(&message).into_owned() }, advice, exception: None }
     }
 
     fn without_secrets(&self, message: String) -> String {
@@ -366,9 +366,9 @@ impl Session {
     fn with_exception(&mut self, message: String, error: &anyhow::Error) -> String {
         let line = self.for_user(message).to_string();
         let stands_in = self.compat || self.program.starts_with("kafka-");
-        let Some(exception) = java_exception::behind(error).filter(|_| stands_in) else { return line };
+        let Some(exception) = java_exception::of_error(error).filter(|_| stands_in) else { return line };
         let exception = self.without_secrets(exception);
-        let exception = inert::line(&exception);
+        let exception = escape::line(&exception);
         let (thrown, cause) = exception.split_at(exception.find(java_exception::CAUSED_BY).unwrap_or(exception.len()));
         let (class, reason) = thrown.split_once(": ").unwrap_or((thrown, ""));
         let name = class.rsplit('.').next().unwrap_or_default();
@@ -500,8 +500,8 @@ impl Session {
     }
 
     /// Awaits `work` with a spinner, and prints `notice` on standard error if it is slow.
-    pub fn patiently<'a, T>(&'a mut self, message: &str, notice: &'a str, work: impl Future<Output = T> + 'a) -> Accompanied<'a, T> {
-        Accompanied::new(Box::pin(work), self.spinner_then_notice(message, notice))
+    pub fn with_notice<'a, T>(&'a mut self, message: &str, notice: &'a str, work: impl Future<Output = T> + 'a) -> WithProgress<'a, T> {
+        WithProgress::new(Box::pin(work), self.spinner_then_notice(message, notice))
     }
 
     fn spinner_then_notice<'a>(&'a mut self, message: &str, notice: &'a str) -> Boxed<'a, ()> {
@@ -524,8 +524,8 @@ impl Session {
     }
 
     /// Awaits `work`. If it is slow and standard error is a terminal, shows a spinner.
-    pub fn with_progress<'a, T>(&self, message: &str, work: impl Future<Output = T> + 'a) -> Accompanied<'a, T> {
-        Accompanied::new(Box::pin(work), self.spinner(message))
+    pub fn with_progress<'a, T>(&self, message: &str, work: impl Future<Output = T> + 'a) -> WithProgress<'a, T> {
+        WithProgress::new(Box::pin(work), self.spinner(message))
     }
 
     fn spinner(&self, message: &str) -> Boxed<'static, ()> {

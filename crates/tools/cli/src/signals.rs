@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use ottla_wire::internal::process::may_listen_for_hang_up;
+use ottla_wire::internal::process::may_handle_sighup;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::exit::Exit;
@@ -21,7 +21,7 @@ pub const HUNG_UP: Exit = Exit(129);
 /// How long a tool may run without yielding after a signal before it counts as stuck.
 const GRACE: Duration = Duration::from_secs(5);
 /// The number of checks during the grace period. Suspending the process costs only one.
-const LOOKS: u32 = 50;
+const STUCK_CHECKS: u32 = 50;
 
 /// Listens for Ctrl-C and similar signals. Before it is created, they end the process as usual.
 pub struct Signals {
@@ -38,7 +38,7 @@ impl Signals {
         Ok(Signals {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
-            hangup: may_listen_for_hang_up().then(|| signal(SignalKind::hangup())).transpose()?,
+            hangup: may_handle_sighup().then(|| signal(SignalKind::hangup())).transpose()?,
             deferred: None,
         })
     }
@@ -58,7 +58,7 @@ impl Signals {
 
     /// Runs `work` to completion, deferring a signal to [`Signals::next`]. Fails with the exit code
     /// on a second signal, or when the timeout after the first expires.
-    pub async fn let_finish<T>(&mut self, patience: Duration, work: impl Future<Output = T>) -> Result<T, Exit> {
+    pub async fn let_finish<T>(&mut self, max_wait: Duration, work: impl Future<Output = T>) -> Result<T, Exit> {
         let mut work = pin!(work);
         let exit = tokio::select! {
             biased;
@@ -67,7 +67,7 @@ impl Signals {
         };
         let done = tokio::select! {
             biased;
-            done = tokio::time::timeout(patience, work) => done.map_err(|_| exit)?,
+            done = tokio::time::timeout(max_wait, work) => done.map_err(|_| exit)?,
             _ = self.next() => return Err(exit),
         };
         self.deferred = Some(exit);
@@ -81,7 +81,7 @@ impl Signals {
 ///
 /// The runtime must have a thread of its own, and the work must listen for signals from its start.
 pub async fn end_if_stuck<T>(program: String, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    let turns = Arc::new(Turns::default());
+    let turns = Arc::new(PollCounter::default());
     let watching = async {
         let signals = Signals::listen().context("cannot listen for signals")?;
         tokio::spawn(watch(program, signals, Arc::clone(&turns)));
@@ -95,9 +95,9 @@ pub async fn end_if_stuck<T>(program: String, work: impl Future<Output = anyhow:
     }
 }
 
-async fn watch(program: String, mut signals: Signals, turns: Arc<Turns>) {
+async fn watch(program: String, mut signals: Signals, turns: Arc<PollCounter>) {
     let exit = signals.next().await;
-    turns.until_stuck(GRACE / LOOKS).await;
+    turns.until_stuck(GRACE / STUCK_CHECKS).await;
     let notice = format!("{program}: still busy {} s after the signal; exiting without committing or flushing", GRACE.as_secs());
     // Standard error may be what the work is stuck on.
     let printing = tokio::task::spawn_blocking(move || writeln!(io::stderr(), "{notice}"));
@@ -107,9 +107,9 @@ async fn watch(program: String, mut signals: Signals, turns: Arc<Turns>) {
 
 /// Counts the starts and ends of a future's polls. The count is odd during a poll.
 #[derive(Default)]
-struct Turns(AtomicUsize);
+struct PollCounter(AtomicUsize);
 
-impl Turns {
+impl PollCounter {
     async fn count<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         std::future::poll_fn(|context| {
@@ -121,10 +121,10 @@ impl Turns {
         .await
     }
 
-    /// Waits until a single poll has lasted through all [`LOOKS`].
+    /// Waits until a single poll has lasted through all [`STUCK_CHECKS`].
     async fn until_stuck(&self, interval: Duration) {
         let (mut turn, mut looks) = (0, 0);
-        while looks < LOOKS {
+        while looks < STUCK_CHECKS {
             tokio::time::sleep(interval).await;
             let now = self.0.load(Ordering::Relaxed);
             looks = if now == turn && now % 2 == 1 { looks + 1 } else { 0 };
@@ -140,8 +140,8 @@ mod tests {
     const INTERVAL: Duration = Duration::from_millis(1);
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn work_that_never_waits_is_stuck() {
-        let turns = Arc::new(Turns::default());
+    async fn future_that_never_yields_is_stuck() {
+        let turns = Arc::new(PollCounter::default());
         let (watched, (sender, stuck)) = (Arc::clone(&turns), std::sync::mpsc::channel());
         tokio::spawn(async move {
             watched.until_stuck(INTERVAL).await;
@@ -152,12 +152,12 @@ mod tests {
 
     /// Both run on one thread, so each check falls between two polls, however slow the machine is.
     #[tokio::test]
-    async fn work_that_waits_is_not_stuck() {
-        let turns = Turns::default();
+    async fn future_that_yields_is_not_stuck() {
+        let turns = PollCounter::default();
         tokio::select! {
             biased;
             () = turns.until_stuck(INTERVAL) => panic!("the work was only waiting"),
-            () = turns.count(tokio::time::sleep(INTERVAL * LOOKS * 10)) => {}
+            () = turns.count(tokio::time::sleep(INTERVAL * STUCK_CHECKS * 10)) => {}
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Escapes terminal output, so that names, values and records cannot inject control sequences.
 //!
-//! Invariant: a session writes to a terminal only through a `Guarded` stream, which escapes every
+//! Invariant: a session writes to a terminal only through a `EscapingWriter` stream, which escapes every
 //! control character except line feeds and tabs. The tools' own colors and cursor movements pass
-//! because [`own`] wraps them in a marker. The marker is random and never leaves the process, so no
+//! because [`trusted`] wraps them in a marker. The marker is random and never leaves the process, so no
 //! name can contain it.
 
 use std::hash::{BuildHasher, RandomState};
@@ -10,20 +10,20 @@ use std::io::{self, Write};
 use std::sync::OnceLock;
 
 use memchr::memmem;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
-/// The marker around trusted escape sequences. Set only if a `Guarded` stdout will strip it.
+/// The marker around trusted escape sequences. Set only if a `EscapingWriter` stdout will strip it.
 static MARK: OnceLock<String> = OnceLock::new();
 
 /// Marks escape sequences for standard output as trusted, so that they are not escaped. The text
 /// must contain no untrusted input, and must be written in one piece.
-pub fn own(codes: &str) -> String {
+pub fn trusted(codes: &str) -> String {
     let mark = MARK.get().map_or("", String::as_str);
     [mark, codes, mark].concat()
 }
 
-/// Does the same as [`own`] for bytes.
-pub fn own_bytes(codes: &[u8]) -> Vec<u8> {
+/// Does the same as [`trusted`] for bytes.
+pub fn trusted_bytes(codes: &[u8]) -> Vec<u8> {
     let mark = MARK.get().map_or(&[][..], String::as_bytes);
     [mark, codes, mark].concat()
 }
@@ -35,32 +35,32 @@ pub fn ends_line(bytes: &[u8]) -> bool {
 
 /// Escapes all control characters, including newlines and tabs. A group id may contain any.
 pub fn printable(text: &str) -> String {
-    inert::escaped(text, &[]).into_owned()
+    escape::escaped(text, &[]).into_owned()
 }
 
 /// A stream that shows control characters, and bytes that are not UTF-8, as escapes.
-pub(crate) struct Guarded<W>(W);
+pub(crate) struct EscapingWriter<W>(W);
 
-impl<W: Write> Guarded<W> {
-    pub(crate) fn output(out: W) -> Guarded<W> {
+impl<W: Write> EscapingWriter<W> {
+    pub(crate) fn output(out: W) -> EscapingWriter<W> {
         MARK.get_or_init(|| format!("\u{1b}{:016x}", RandomState::new().hash_one(0)));
-        Guarded(out)
+        EscapingWriter(out)
     }
 
-    pub(crate) fn errors(err: W) -> Guarded<W> {
-        Guarded(err)
+    pub(crate) fn errors(err: W) -> EscapingWriter<W> {
+        EscapingWriter(err)
     }
 
     fn write_escaped(&mut self, bytes: &[u8]) -> io::Result<()> {
         for chunk in bytes.utf8_chunks() {
-            self.0.write_all(inert::escaped(chunk.valid(), &['\n', '\t']).as_bytes())?;
+            self.0.write_all(escape::escaped(chunk.valid(), &['\n', '\t']).as_bytes())?;
             chunk.invalid().iter().try_for_each(|byte| write!(self.0, "\\x{byte:02x}"))?;
         }
         Ok(())
     }
 }
 
-impl<W: Write> Write for Guarded<W> {
+impl<W: Write> Write for EscapingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let (mut start, mut is_own) = (0, false);
         if let Some(mark) = MARK.get() {

@@ -41,7 +41,7 @@ pub fn moment(text: &str, now_ms: i64) -> Result<i64, String> {
     }
     // A number of milliseconds since 1970 has more digits than a date.
     if text.len() > 8 && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return other_unit(text).map_or_else(|| text.parse().map_err(|_| format!("{text} is out of range")), Err);
+        return wrong_unit_hint(text).map_or_else(|| text.parse().map_err(|_| format!("{text} is out of range")), Err);
     }
     rfc3339(text).ok_or_else(|| match unsigned(text) {
         length if duration_ms(length).is_err() => {
@@ -78,7 +78,7 @@ fn unsigned(text: &str) -> &str {
 }
 
 /// Returns a hint if a number looks like a date or another unit rather than epoch milliseconds.
-pub fn other_unit(number: &str) -> Option<String> {
+pub fn wrong_unit_hint(number: &str) -> Option<String> {
     if !number.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
@@ -281,7 +281,7 @@ mod tests {
     const MOMENT: i64 = 1_769_848_200_000; // 2026-01-31T08:30:00Z
 
     #[test]
-    fn kafka_wants_milliseconds() {
+    fn kafka_datetime_requires_milliseconds() {
         assert_eq!(kafka_datetime("2026-01-31T08:30:00.000"), Ok(MOMENT));
         assert_eq!(kafka_datetime("2026-01-31T10:30:00.000+02:00"), Ok(MOMENT));
         assert_eq!(kafka_datetime("2026-01-31T10:30:00.000+02"), Ok(MOMENT));
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn people_may_be_brief() {
+    fn parses_short_time_forms() {
         for text in ["2026-01-31T08:30:00", "2026-01-31T08:30", "2026-01-31 08:30", "2026-01-31T10:30+02:00", "1769848200000"] {
             assert_eq!(moment(text, 0), Ok(MOMENT), "{text}");
         }
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_javas() {
+    fn iso_durations_match_java() {
         for (text, ms) in [
             ("P1D", 86_400_000),
             ("pt1h", 3_600_000),
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn people_write_shorter_durations() {
+    fn parses_short_durations() {
         for (text, ms) in [("90s", 90_000), ("2h30m", 9_000_000), ("1d", 86_400_000), ("2h 30m", 9_000_000)] {
             assert_eq!(duration_ms(text), Ok(ms), "{text}");
         }
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn the_times_of_records_are_written_as_asked() {
+    fn timestamps_use_the_requested_format() {
         let text = |format: &str| TimeFormat::parse(format).map(|format| format.text(MOMENT + 7));
         assert_eq!(text("ms"), Ok("1769848200007".into()));
         assert_eq!(text("UTC"), Ok("2026-01-31T08:30:00.007Z".into()));

@@ -42,7 +42,7 @@ impl Write for Notices {
 
 impl Notices {
     fn session(&self) -> Session {
-        let mut session = Session::unheard(BTreeMap::new());
+        let mut session = Session::for_test(BTreeMap::new());
         session.err = Box::new(self.clone());
         session
     }
@@ -56,13 +56,13 @@ impl Notices {
 
 /// Returns what `ottla health --output json` prints.
 pub async fn health(config: &ClientConfig) -> anyhow::Result<Value> {
-    crate::health::look(config).await
+    crate::health::check_once(config).await
 }
 
 /// Returns whether the cluster has denied a request for this result of [`health`].
 pub fn health_was_denied(report: &Value) -> bool {
     let mut checks = report["checks"].as_array().into_iter().flatten();
-    checks.any(|check| check["notChecked"].to_string().contains(crate::health::LACKS_RIGHT))
+    checks.any(|check| check["notChecked"].to_string().contains(crate::health::DENIED_PREFIX))
 }
 
 /// Keeps those open transactions that no coordinator will end.
@@ -143,7 +143,7 @@ pub async fn plan_reset(
 /// Returns the offsets that `kafka-delete-records` would remove. -1 stands for a partition's end.
 pub async fn plan_deletion(admin: &Admin, before: BTreeMap<TopicPartition, i64>) -> anyhow::Result<Vec<(TopicPartition, Range<i64>)>> {
     let notices = Notices::default();
-    let doomed = ottla_admin_tools::delete_records::doomed(&mut notices.session(), admin, before).await?;
+    let doomed = ottla_admin_tools::delete_records::offsets_to_delete(&mut notices.session(), admin, before).await?;
     Ok(doomed.ok_or_else(|| Failure::new(notices.lines().into_iter().next().unwrap_or_default()))?)
 }
 

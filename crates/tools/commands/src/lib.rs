@@ -205,7 +205,7 @@ pub mod internal {
     use crate::OwnCommand;
     use crate::check::CheckStart;
     pub use crate::decisions::*;
-    pub use ottla_admin_tools::losses::config_loss;
+    pub use ottla_admin_tools::data_loss::config_loss;
     pub use ottla_admin_tools::moves::balancer_status::balancer_status;
     pub use ottla_admin_tools::tiered::tier_sizes;
     pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
@@ -216,7 +216,7 @@ pub mod internal {
     }
 
     pub mod keeper {
-        pub use ottla_admin_tools::keeper::*;
+        pub use ottla_admin_tools::topic_owner::*;
     }
 
     /// Like [`crate::ottla`], for an executable with a broker, which enables `ottla check

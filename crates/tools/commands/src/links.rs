@@ -11,7 +11,7 @@ use anyhow::Context;
 use clap::{Arg, Command, ValueHint};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 
 use super::TOOLS;
 

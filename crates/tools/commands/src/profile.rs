@@ -21,10 +21,10 @@ use ottla_wire::internal::Collect;
 use serde_json::json;
 
 /// How long `create` and `use` wait for the cluster of a read-only or confirm-first profile.
-const MEET_WITHIN: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Connects to a protected profile's cluster to cache its id.
-fn meet(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> {
+fn cache_cluster_id(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> {
     if !(entry.read_only || entry.ask_first) || entry.merged().is_ok_and(|properties| is_only_registry(&properties)) {
         return Ok(());
     }
@@ -33,7 +33,7 @@ fn meet(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> 
     let met = config.is_some_and(|config| {
         // A credential command may prompt for a passphrase, and must not outlive this process.
         runtime.block_on(async {
-            prepare_login(&config).await.is_ok() && matches!(tokio::time::timeout(MEET_WITHIN, Admin::connect(&config)).await, Ok(Ok(_)))
+            prepare_login(&config).await.is_ok() && matches!(tokio::time::timeout(PROBE_TIMEOUT, Admin::connect(&config)).await, Ok(Ok(_)))
         })
     });
     runtime.shutdown_background();
@@ -152,7 +152,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             }
             warn_of_variables(session, &profiles);
             if let Some(name) = name {
-                meet(session, name, profiles.get(name)?)?;
+                cache_cluster_id(session, name, profiles.get(name)?)?;
             }
         }
         "delete" => {
@@ -211,7 +211,7 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     if is_first && !session.quiet() {
         session.warn(format_args!("created; 'ottla profile use {name}' makes it the default"));
     }
-    meet(session, name, profiles.get(name)?)
+    cache_cluster_id(session, name, profiles.get(name)?)
 }
 
 /// Adds the properties for `--password-command` and `--token-command`, and those that they imply.
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn every_client_of_a_tool_begins_with_the_profile() {
+    fn every_tool_builds_its_clients_with_the_profile() {
         let mut found = Vec::new();
         for folder in ["src", "../admin-tools/src", "../cli/src", "../record-tools/src"] {
             without_profile(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut found);

@@ -35,7 +35,7 @@ pub(crate) fn parse_and_run(
     // This tool of Kafka's catches the exceptions of its parser.
     let is_caught = session.compat() && tool.name == "kafka-get-offsets";
     let parsed = parsed.map_err(|usage| if is_caught { Usage(format!("Error occurred: {usage}")) } else { usage });
-    let options = parsed?.worded_by_kafka(session.compat());
+    let options = parsed?.with_kafka_errors(session.compat());
     session.choose(&options);
     let asks_nothing = words.is_empty() && !(by_argparse && takes_words) && tool.parser != Parser::JoptWithRequired;
     if options.has("help") || (session.compat() && asks_nothing) {
@@ -66,7 +66,7 @@ pub(crate) fn parse_and_run(
         return Err(Usage(format!("unrecognized arguments: '{}'", options.stray().join(" "))).into());
     }
     if !takes_words && !session.compat() {
-        options.refuse_cut_values()?;
+        options.reject_split_values()?;
     }
     for word in options.stray().iter().filter(|_| !takes_words) {
         session.warn_unless_scripted(format_args!("unexpected argument '{word}' ignored{}", args::as_option(&command, word)));
@@ -91,7 +91,7 @@ pub(crate) fn run(tool: &Tool, session: &mut Session, options: &Options) -> anyh
         session.warn_unless_scripted(notice);
     }
     session.warn_of_secrets(options);
-    session.limit_waits(options.wait_limit()?);
+    session.set_wait_limit(options.wait_limit()?);
     (tool.run)(session, options)
 }
 

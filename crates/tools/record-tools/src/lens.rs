@@ -7,7 +7,7 @@ use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Decoder, Registry, SchemaId};
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::console_consumer::decoding::{Decoding, Tolerance};
+use crate::console_consumer::decoding::{Decoding, ErrorPolicy};
 use crate::console_consumer::deserializer::Deserializer;
 use crate::console_consumer::key::Key;
 use crate::query::Query;
@@ -131,9 +131,9 @@ impl Lens {
         let options = CodecOptions { plain_json: true, bare_values: condition.is_some(), ..CodecOptions::default() };
         let decoder = |registry: &Registry, at: usize| Decoder::new(registry.clone(), PARTS[at], options.clone());
         let decoders = |registry| [0, 1].map(|at| deserializers[at].is_none().then(|| decoder(registry, at)));
-        let mut decoding = registry.map(|registry| Decoding::new(decoders(registry), Tolerance::Mixed));
+        let mut decoding = registry.map(|registry| Decoding::new(decoders(registry), ErrorPolicy::Mixed));
         if let Some(decoding) = &mut decoding {
-            decoding.tells_of_unknown_fields = [true; 2];
+            decoding.warns_of_unknown_fields = [true; 2];
         }
         Lens {
             parts: Parts { decoding, is_decoded: false, deserializers, texts: Default::default(), shown: [Shown::Bytes; 2], misfit: None },

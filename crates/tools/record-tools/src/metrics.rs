@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metrics_stand_in_kafkas_columns() {
+    fn metrics_are_aligned_as_in_kafka() {
         let mut out = Vec::new();
         let tags = [("client-id", "c"), ("topic", "t")];
         let metrics = vec![Metric::new("producer-topic-metrics", "x", &tags, 10.0), Metric::new("producer-metrics", "x", &tags[..1], 0.5)];

@@ -122,7 +122,7 @@ mod tests {
 
     /// The expected records are what Kafka's own tool sends.
     #[test]
-    fn letters_are_those_of_kafkas_tool() {
+    fn random_payloads_match_kafkas_tool() {
         let mut letters = Letters::new(0, 20, 16384, false);
         let records: Vec<String> = (0..3).map(|_| String::from_utf8_lossy(letters.next()).into_owned()).collect();
         assert_eq!(records, GOLDEN);
@@ -133,7 +133,7 @@ mod tests {
     const GOLDEN: [&str; 3] = ["YQHHNEBSEPDNSEIFGAMS", "UJXKOLTXSPLGHDIOYZJF", "NIDSPWHZMKVJAXDBZFCO"];
 
     #[test]
-    fn records_come_again_after_the_pool_only() {
+    fn payloads_repeat_only_after_the_pool_is_exhausted() {
         let mut letters = Letters::new(0, 1 << 20, 16384, false);
         let first = letters.next().to_vec();
         for _ in 0..3 {
@@ -153,7 +153,7 @@ mod tests {
 
     /// The calls alternate between an empty key and a value of one byte, three times.
     #[test]
-    fn one_letter_is_that_of_kafkas_tool() {
+    fn e2e_latency_payloads_match_kafkas_tool() {
         let mut random = JavaRandom::new(0);
         let drawn: Vec<Vec<u8>> = (0..6).map(|at| random.one_letter(at % 2)).collect();
         assert_eq!(drawn, [&b""[..], b"S", b"", b"V", b"", b"J"]);

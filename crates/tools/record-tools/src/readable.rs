@@ -4,7 +4,7 @@
 //! Invariant: only [`Kind::Break`] and [`Kind::Tab`] pieces contain terminal control characters. In
 //! JSON, only the whitespace between tokens changes.
 
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
 use crate::json_tokens::{Tokens, is_json};
 
@@ -90,7 +90,7 @@ pub fn append_hex(bytes: &[u8], out: &mut Vec<u8>) {
 
 fn plain(text: &str, kind: Kind, layout: Layout, each: &mut dyn FnMut(Kind, &str)) {
     let mut done = 0;
-    for (at, control) in text.match_indices(inert::is_obeyed) {
+    for (at, control) in text.match_indices(escape::is_terminal_control) {
         if at > done {
             each(kind, &text[done..at]);
         }
@@ -98,7 +98,7 @@ fn plain(text: &str, kind: Kind, layout: Layout, each: &mut dyn FnMut(Kind, &str
         match (control, layout) {
             ("\n", Layout::Indented) => each(Kind::Break, control),
             ("\t", Layout::Indented) => each(Kind::Tab, control),
-            _ => each(Kind::Escape, &inert::escaped(control, &[])),
+            _ => each(Kind::Escape, &escape::escaped(control, &[])),
         }
     }
     if done < text.len() {

@@ -77,7 +77,7 @@ pub(crate) enum RecordJsonError {
     Syntax { line: u64, reason: String },
     #[error("line {line}: {}expected {expected}, found {found}", named(.field))]
     Shape { line: u64, field: String, expected: &'static str, found: &'static str },
-    #[error("line {line}: unknown field '{field}'; {}", instead(.field))]
+    #[error("line {line}: unknown field '{field}'; {}", unknown_field_hint(.field))]
     Unknown { line: u64, field: String },
     #[error("line {line}: {field} is missing{}", if .field == "value" { "; to delete a key, write \"value\":null" } else { "" })]
     Missing { line: u64, field: String },
@@ -87,7 +87,7 @@ pub(crate) enum RecordJsonError {
 
 impl RecordJsonError {
     /// Returns whether the input may still be valid as a multi-line record or as several records.
-    pub(crate) fn may_go_on(&self) -> bool {
+    pub(crate) fn may_continue(&self) -> bool {
         match self {
             RecordJsonError::Syntax { reason, .. } => reason.starts_with("EOF ") || reason.starts_with("trailing characters"),
             RecordJsonError::Shape { field, found, .. } => field.is_empty() && *found == kind_of(&Value::Array(Vec::new())),
@@ -100,7 +100,7 @@ impl RecordJsonError {
 const FIELDS: [&str; 6] = ["key", "value", "headers", "topic", "partition", "timestamp"];
 
 /// The field names of `kcat -J`, each with the equivalent name here.
-const KCATS: [(&str, &str); 3] = [("payload", "value"), ("ts", "timestamp"), ("tstype", "timestampType")];
+const KCAT_ALIASES: [(&str, &str); 3] = [("payload", "value"), ("ts", "timestamp"), ("tstype", "timestampType")];
 
 /// The fields of an object in their order, including those that are repeated.
 struct Fields(Vec<(String, Value)>);
@@ -127,7 +127,7 @@ impl<'de> Visitor<'de> for Fields {
 }
 
 /// Returns advice for an unknown field.
-fn instead(field: &str) -> String {
+fn unknown_field_hint(field: &str) -> String {
     match suggest::closest(field, FIELDS) {
         Some(near) => format!("did you mean '{near}'?"),
         None if field.contains('.') => "a header has key and value".to_owned(),
@@ -214,7 +214,7 @@ fn write_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
 /// Parses a record from a line. `line` is the line's number for the errors, counted from 1.
 /// `by_schema` says whether the key and the value are JSON that a schema will encode.
 pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<RecordRead, RecordJsonError> {
-    let at = At { line };
+    let at = LineContext { line };
     let syntax = |error: serde_json::Error| RecordJsonError::Syntax { line, reason: reason(&error) };
     if !text.trim_ascii_start().starts_with(b"{") {
         return Err(at.wrong("", "an object", &serde_json::from_slice::<Value>(text).map_err(syntax)?));
@@ -232,7 +232,7 @@ pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<Recor
     let mut holds_bytes = [false; 2];
     let mut seen = [false; FIELDS.len()];
     for (field, value) in fields {
-        let name = KCATS.iter().find(|(kcats, _)| *kcats == field).map_or(field.as_str(), |(_, ours)| *ours);
+        let name = KCAT_ALIASES.iter().find(|(kcats, _)| *kcats == field).map_or(field.as_str(), |(_, ours)| *ours);
         if FIELDS.iter().position(|known| *known == name).is_some_and(|place| std::mem::replace(&mut seen[place], true)) {
             return Err(RecordJsonError::Invalid { line, field: name.to_owned(), reason: "the field appears twice".to_owned() });
         }
@@ -308,11 +308,11 @@ fn kind_of(value: &Value) -> &'static str {
 
 /// Reads values from one line, and names that line in errors.
 #[derive(Clone, Copy)]
-struct At {
+struct LineContext {
     line: u64,
 }
 
-impl At {
+impl LineContext {
     fn wrong(self, field: &str, expected: &'static str, value: &Value) -> RecordJsonError {
         RecordJsonError::Shape { line: self.line, field: field.to_owned(), expected, found: kind_of(value) }
     }
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_comes_back_as_it_was() {
+    fn record_round_trips() {
         let header = |key: &'static [u8], value: Option<&'static [u8]>| RecordHeader {
             key: Bytes::from_static(key),
             value: value.map(Bytes::from_static),
@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_is_exactly_this() {
+    fn exported_line_has_the_exact_format() {
         let headers = [RecordHeader { key: Bytes::from_static(b"a"), value: Some(Bytes::from_static(b"x")) }];
         let mut line = Vec::new();
         let record = RecordToWrite {
@@ -556,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_record_is_named_with_line_and_field() {
+    fn errors_name_the_line_and_field() {
         assert!(error("hello").starts_with("line 7 is not valid JSON: expected value at column 1; write a record as in {"));
         assert_eq!(error("[]"), "line 7: expected an object, found a list");
         assert_eq!(error("{\"vale\":null}"), "line 7: unknown field 'vale'; did you mean 'value'?");

@@ -46,7 +46,7 @@ impl Remote {
 
     pub async fn open(&self, session: &mut Session) -> anyhow::Result<RemoteStorage> {
         let opening = RemoteStorage::discover(&self.url, &self.properties);
-        let storage = session.patiently("Opening the bucket", "still waiting for the bucket", opening).await.map_err(explained)?;
+        let storage = session.with_notice("Opening the bucket", "still waiting for the bucket", opening).await.map_err(explained)?;
         if !session.quiet() {
             storage.warnings().iter().for_each(|warning| session.warn(warning));
         }

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_client_logs_in_with_the_files_that_people_have() {
+fn a_client_authenticates_with_common_config_files() {
     let realm = Realm::new();
     let node = realm.serve(BROKER_OPTIONS, "");
     realm.write("cache", realm.kdc.ticket_cache("bob", 3600));
@@ -64,7 +64,7 @@ fn javas_options_name_the_realm() {
 }
 
 #[test]
-fn each_mistake_of_a_client_gets_one_line() {
+fn each_client_misconfiguration_gives_a_one_line_error() {
     let realm = Realm::new();
     let node = realm.serve(BROKER_OPTIONS, "");
     realm.write("old", realm.kdc.ticket_cache("alice", -3600));

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_mistake_ends_the_start_unless_the_listener_has_another_mechanism() {
+fn a_bad_config_fails_startup_unless_there_is_another_mechanism() {
     let realm = Realm::new();
     let rules = "sasl.kerberos.principal.to.local.rules";
     for (options, more, words) in [
@@ -39,7 +39,7 @@ fn the_rules_of_the_listener_name_the_user_or_keep_the_principal_out() {
 }
 
 #[test]
-fn a_dynamic_setting_that_would_end_the_next_start_is_refused() {
+fn a_dynamic_setting_that_would_break_a_restart_is_rejected() {
     let realm = Realm::new();
     let node = realm.serve(&format!("{BROKER_OPTIONS} serviceName=kafka"), "");
     let alter = format!("configs --bootstrap-server {} --alter --broker 1 --add-config sasl.kerberos.", node.address("PLAINTEXT"));
@@ -56,7 +56,7 @@ fn a_dynamic_setting_that_would_end_the_next_start_is_refused() {
 }
 
 #[test]
-fn a_new_key_counts_without_a_restart() {
+fn a_new_key_applies_without_a_restart() {
     let realm = Realm::new();
     let node = realm.serve(BROKER_OPTIONS, "");
     realm.kdc.add(BROKER, "another password");

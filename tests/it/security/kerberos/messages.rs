@@ -35,7 +35,7 @@ fn log_in(connection: &mut Connection, (initiator, token): (Initiator, Vec<u8>),
 }
 
 #[tokio::test]
-async fn only_the_ticket_says_who_a_client_is_and_no_layer_is_agreed() {
+async fn identity_comes_from_the_ticket_and_no_security_layer_is_negotiated() {
     let realm = Realm::new();
     let node = realm.serve(BROKER_OPTIONS, "");
     for (choice, is_accepted) in [(&b"\x01\0\0\0bob@EXAMPLE.COM"[..], true), (b"\x04\0\x10\0", false), (b"\x01", false), (b"", false)] {
@@ -59,7 +59,7 @@ async fn a_replay_ends_the_connection_in_silence_so_that_clients_try_again() {
 }
 
 #[tokio::test]
-async fn the_last_bare_message_gets_no_reply() {
+async fn the_last_raw_sasl_token_gets_no_reply() {
     let realm = Realm::new();
     let node = realm.serve(BROKER_OPTIONS, "");
     let (initiator, token) = start(&realm, "alice").await;

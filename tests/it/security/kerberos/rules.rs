@@ -26,7 +26,7 @@ fn names_are_those_of_apache_kafka() {
 }
 
 #[test]
-fn nobody_passes_for_another_user() {
+fn no_principal_can_impersonate_another_user() {
     let namer = ShortNamer::parse(&["DEFAULT"], Some("EXAMPLE.COM")).expect("valid");
     for principal in [r"admin\/x@EXAMPLE.COM", r"admin\@EXAMPLE.COM@OTHER"] {
         assert!(short_name(&namer, principal).expect_err(principal).contains("takes only NAME@REALM"));

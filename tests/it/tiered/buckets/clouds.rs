@@ -24,7 +24,7 @@ async fn a_missing_bucket_or_another_server_is_not_a_missing_object() {
 }
 
 #[tokio::test]
-async fn a_server_without_ranges_and_etags_takes_objects_and_gives_only_beginnings() {
+async fn a_server_without_ranges_or_etags_supports_only_puts_and_prefix_reads() {
     let bucket = Mock::start(|_| response(200, "0123").replace("etag", "other")).bucket(S3);
     bucket.put("a", "0123".into()).await.unwrap();
     assert_eq!(bucket.get_range("a", 0..2).await.unwrap(), "01");
@@ -32,7 +32,7 @@ async fn a_server_without_ranges_and_etags_takes_objects_and_gives_only_beginnin
 }
 
 #[tokio::test]
-async fn a_list_is_whole_or_an_error() {
+async fn a_listing_is_complete_or_fails() {
     let page = |key: &str, more: &str| {
         let object = format!("<Contents><Key>{key}</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>");
         response(200, &format!("<ListBucketResult>{more}{object}</ListBucketResult>"))
@@ -54,7 +54,7 @@ async fn a_list_leaves_out_the_objects_that_stand_for_folders() {
 }
 
 #[tokio::test]
-async fn a_server_that_refuses_conditions_gets_the_object_without_one() {
+async fn an_unsupported_conditional_put_falls_back_to_a_plain_put() {
     let mock =
         Mock::start(|request| if request.contains("if-none-match") { refusal(501, "NotImplemented") } else { response(200, EMPTY_LIST) });
     mock.bucket(S3).try_put("plan", "1".into(), Condition::Absent).await.unwrap();
@@ -62,7 +62,7 @@ async fn a_server_that_refuses_conditions_gets_the_object_without_one() {
 }
 
 #[tokio::test]
-async fn the_probe_takes_a_refusal_at_the_second_attempt_for_one() {
+async fn the_probe_recognizes_a_rejection_on_a_retry() {
     let writes = AtomicUsize::new(0);
     let mock = Mock::start(move |request| match request.starts_with("PUT").then(|| writes.fetch_add(1, Ordering::Relaxed)) {
         None | Some(0 | 1) => response(200, EMPTY_LIST),
@@ -109,7 +109,7 @@ async fn a_body_has_a_checksum_and_a_length() {
 }
 
 #[tokio::test]
-async fn a_silent_server_meets_either_time_limit() {
+async fn an_unresponsive_server_hits_either_timeout() {
     for key in ["s3.api.call.timeout", "s3.api.call.attempt.timeout"] {
         let error = Mock::start(|_| String::new()).bucket(&format!("{S3} {key}=50")).get("a", 1).await.unwrap_err();
         assert!(error.to_string().contains("no response within 50 ms"), "{error}");

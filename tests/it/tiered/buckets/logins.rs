@@ -92,7 +92,7 @@ fn the_usual_variables_log_in() {
 }
 
 #[tokio::test]
-async fn the_keys_of_an_instance_are_kept_until_they_are_due() {
+async fn instance_credentials_are_cached_until_due_for_refresh() {
     let class = "aws.credentials.provider.class=software.amazon.awssdk.auth.credentials.InstanceProfileCredentialsProvider";
     let (settings, mock) = (format!("url=s3://b s3.endpoint.url={{}} credentials.endpoint={{}} {class}"), cloud());
     let twice = async |bucket: Bucket| [bucket.check().await, bucket.check().await].map(|result| result.err().map(|error| error.kind()));

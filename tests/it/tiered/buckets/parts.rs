@@ -13,7 +13,7 @@ use ottla::security::tls::{ClientTls, ServerTls};
 use ottla::security::transport::TlsStream;
 use ottla_object_storage::{AwsLogin, Bucket, Connection, Error, S3Options};
 use ottla_security::internal::AwsCredentials;
-use ottla_security::internal::http_client::Way;
+use ottla_security::internal::http_client::ProxyMode;
 use test_support::wait::wait_until;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -38,7 +38,7 @@ fn store(mut answer: impl FnMut(&str) -> String + Send + 'static) -> Mock {
 fn bucket(url: &str, tls: Option<ClientTls>) -> Bucket {
     let keys = AwsCredentials { access_key_id: "ID".into(), secret_access_key: Secret::new("s"), session_token: None, expires_at_ms: None };
     let connection = Connection {
-        way: Way::Direct,
+        way: ProxyMode::Direct,
         tls: tls.map(Arc::new),
         attempt_timeout: Duration::from_secs(60),
         call_timeout: Duration::from_secs(120),
@@ -88,7 +88,7 @@ async fn upload_two_parts(bucket: &Bucket, key: &str) -> Result<u64, Error> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn uploads_share_four_parts_and_each_has_one() {
+async fn uploads_share_four_part_slots_and_each_is_guaranteed_one() {
     let (mock, part) = (store(|_| String::new()), Bytes::from(vec![0; 8 << 20]));
     let (bucket, taken) = (mock.bucket(S3), Arc::new(AtomicUsize::new(0)));
     for (key, parts) in [("first", 4), ("second", 1)] {

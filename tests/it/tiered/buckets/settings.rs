@@ -63,7 +63,7 @@ fn a_wrong_setting_is_refused_by_name() {
 
 proptest! {
     #[test]
-    fn no_url_panics_or_gives_two_lines(url in "(s3://|gs://|az://|file:)(b|/|\\.|\\?|&|%|:|ü|\n|endpoint=http://|region=){0,8}") {
+    fn no_url_causes_a_panic_or_a_multiline_error(url in "(s3://|gs://|az://|file:)(b|/|\\.|\\?|&|%|:|ü|\n|endpoint=http://|region=){0,8}") {
         prop_assert!(Bucket::from_url(&url).err().is_none_or(|error| !error.to_string().contains('\n')));
     }
 }

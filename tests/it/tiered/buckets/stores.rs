@@ -112,7 +112,7 @@ async fn one_of_many_conditional_writers_wins() {
 }
 
 #[tokio::test]
-async fn the_probe_tells_ignored_conditions_from_an_outage() {
+async fn the_probe_distinguishes_ignored_conditional_writes_from_an_outage() {
     let memory = Memory::new();
     let bucket = memory.bucket();
     memory.set_faults(|_, _| Some(Fault::LoseAnswer));

@@ -70,7 +70,7 @@ async fn every_format_returns_what_was_uploaded() {
 }
 
 #[tokio::test]
-async fn our_objects_are_the_plug_ins_but_for_our_fields() {
+async fn our_objects_match_aivens_except_for_our_extra_fields() {
     let theirs = RemoteStorage::from_url(&format!("{GOLDEN}/plain"), &settings("")).unwrap();
     let listed = theirs.list(None).await.unwrap();
     let segment = theirs.describe(&listed[0]).await.unwrap();
@@ -121,7 +121,7 @@ async fn a_sweep_leaves_the_segments_of_a_longer_prefix() {
 }
 
 #[tokio::test]
-async fn a_wrong_answer_is_noticed_and_not_kept() {
+async fn a_corrupt_response_is_detected_and_not_cached() {
     let (memory, log) = (Memory::new(), Partition::new(&".".repeat(100)));
     let segment = log.upload(&open(&memory, ""), 0..100).await;
     for suffix in ["manifest", "indexes", "log"] {
@@ -164,7 +164,7 @@ async fn no_flipped_bit_in_the_plug_ins_objects_changes_or_skips_a_record() {
 }
 
 #[tokio::test]
-async fn the_plug_ins_transaction_index_counts_only_if_two_answers_agree() {
+async fn aivens_transaction_index_is_trusted_only_if_two_reads_agree() {
     let (memory, log) = (Memory::new(), Partition::new("aA"));
     let storage = open(&memory, "");
     let segment = log.upload(&storage, 0..2).await;
@@ -339,7 +339,7 @@ async fn a_manifest_cannot_ask_for_gigabytes() {
 }
 
 #[test]
-fn a_sealed_backup_opens_only_whole_and_under_its_name() {
+fn an_encrypted_backup_opens_only_intact_and_under_its_name() {
     let storage = open(&Memory::new(), &encrypted());
     let keys = storage.keys().unwrap();
     let sealed = keys.seal("one", b"secret").unwrap();
@@ -349,7 +349,7 @@ fn a_sealed_backup_opens_only_whole_and_under_its_name() {
 }
 
 #[test]
-fn a_setting_without_effect_is_named() {
+fn an_ignored_setting_is_reported() {
     let misfit = encrypted().replace("public.pem", "private.pem");
     for (text, named) in [
         ("segment.format=iceberg", "segment.format=iceberg"),

@@ -95,7 +95,7 @@ async fn the_usual_options_work_on_overlapping_segments_of_both_layouts() {
 }
 
 #[test]
-fn what_needs_a_broker_or_is_not_there_is_refused() {
+fn broker_only_options_and_missing_data_are_rejected() {
     let dir = format!("{GOLDEN}/plain");
     ottla(&dir, "consume orders -f").fails("--follow needs a broker");
     ottla(&dir, "consume orders -g readers").fails("--remote and --group");
@@ -128,7 +128,7 @@ async fn only_the_history_that_survived_an_unclean_election_is_read() {
 }
 
 #[tokio::test]
-async fn a_hole_fails_the_call_after_the_other_records() {
+async fn an_offset_gap_fails_the_command_after_printing_the_rest() {
     let (dir, _) = bucket(Layout::LocalTieredStorage, &Partition::new(".a.A...."), &[0..3, 5..8]).await;
     assert_eq!(consume(&dir, "").fails("the offsets 3 to 4 of t-0 are missing").out, "0.1a2.5.6.7.");
     assert_eq!(consume(&dir, COMMITTED).fails("the offsets 1 to 2 of t-0 are left out").out, "0.5.6.7.");

@@ -6,7 +6,7 @@ use super::fixture::{BACKUP, COMPACTED, Clients, assert_refused, await_backup, e
 use crate::tiered::fixture::{LATEST_TIERED, Tiered};
 
 #[test]
-fn a_schema_does_not_wait_for_the_interval() {
+fn a_new_schema_is_backed_up_immediately() {
     let tiered = Tiered::start(1, &[BACKUP[0], "remote.backup.interval.ms=3600000"]);
     tiered.create("_schemas", "1", &COMPACTED);
     // The cluster has claimed its bucket.
@@ -72,7 +72,7 @@ fn a_node_that_only_tiers_makes_no_backup() {
 }
 
 #[test]
-fn a_new_partition_does_not_wait_for_the_interval() {
+fn a_new_partition_is_backed_up_immediately() {
     let tiered = Tiered::start(1, &[BACKUP[0], "remote.backup.interval.ms=3600000"]);
     tiered.create("t", "1", &[]);
     await_backup(&tiered, "", |it| row(it, "t", 0).is_object());

@@ -57,7 +57,7 @@ fn deleted_topics_come_back_into_the_running_cluster() {
 }
 
 #[test]
-fn only_who_may_alter_the_cluster_restores_a_topic() {
+fn restoring_a_topic_needs_alter_on_the_cluster() {
     let tiered = Tiered::start(1, &[&BACKUP[..], &[WITH_ACLS[0], "allow.everyone.if.no.acl.found=true"]].concat());
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..15);

@@ -22,9 +22,9 @@ use tokio::runtime::Runtime;
 use crate::tiered::fixture::{Tiered, files, value};
 
 pub(crate) const BACKUP: [&str; 4] =
-    ["remote.backup.enable=true", "remote.backup.interval.ms=200", "remote.log.deleted.topic.retention.ms=3600000", PATIENT];
+    ["remote.backup.enable=true", "remote.backup.interval.ms=200", "remote.log.deleted.topic.retention.ms=3600000", LONG_SHUTDOWN];
 /// A loaded machine must not cut a last backup short.
-pub(super) const PATIENT: &str = "remote.backup.shutdown.timeout.ms=120000";
+pub(super) const LONG_SHUTDOWN: &str = "remote.backup.shutdown.timeout.ms=120000";
 pub(crate) const COMPACTED: [&str; 3] = ["remote.storage.enable=false", "local.retention.bytes=-2", "cleanup.policy=compact"];
 pub(super) const WITH_ACLS: [&str; 2] =
     ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"];

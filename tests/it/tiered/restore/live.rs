@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use ottla_object_storage::Memory;
-use ottla_tiered_storage::backup::partition::Reading;
+use ottla_tiered_storage::backup::partition::ScanDepth;
 use ottla_tiered_storage::backup::plan::{Plan, Request};
 use ottla_tiered_storage::backup::{Store, install};
 use ottla_tiered_storage::{Layout, RemoteStorage};
@@ -43,7 +43,7 @@ fn put(memory: &Memory, objects: &Objects) {
     objects.iter().for_each(|(key, bytes)| memory.insert(key, bytes.clone().into()));
 }
 
-fn request(reading: Reading) -> Request {
+fn request(reading: ScanDepth) -> Request {
     let (cluster_id, brokers) = (new_id().to_string(), Some([1, 2].into()));
     Request {
         cluster_id,
@@ -84,7 +84,7 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
                 None
             });
             let fresh = Store::new(RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new()).expect("a store"));
-            let plan = Plan::make(&fresh, &request(Reading::All)).await.unwrap_or_else(|error| panic!("request {at}: {error}"));
+            let plan = Plan::make(&fresh, &request(ScanDepth::All)).await.unwrap_or_else(|error| panic!("request {at}: {error}"));
             assert!(plan.warnings.is_empty() && plan.unknown_topics.is_empty(), "request {at}: {:?}", plan.warnings);
             if memory.objects().keys().eq(first.keys()) {
                 break;
@@ -94,7 +94,7 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
         // The bucket changes between plan and download, as it can during the confirmation prompt.
         for is_copy in [true, false] {
             put(&memory, &first);
-            let mut plan = Plan::make(&store, &request(Reading::Least)).await.expect("a plan");
+            let mut plan = Plan::make(&store, &request(ScanDepth::Least)).await.expect("a plan");
             put(&memory, &second);
             if !is_copy {
                 plan = plan.save(&store).await.expect("saved").take_bucket(&store, 1).await.expect("taken");

@@ -6,11 +6,11 @@ use ottla_object_storage::{Fault, Operation};
 use serde_json::json;
 use test_support::wait::wait_until;
 
-use super::fixture::{BACKUP, COMPACTED, Clients, PATIENT, await_backup, lose_disks, loss, restore, restore_and_start, row, stated};
+use super::fixture::{BACKUP, COMPACTED, Clients, LONG_SHUTDOWN, await_backup, lose_disks, loss, restore, restore_and_start, row, stated};
 use crate::tiered::fixture::{LATEST_TIERED, Tiered};
 use crate::tiered::in_memory::Node;
 
-const RARELY: [&str; 3] = ["remote.backup.enable=true", "remote.backup.interval.ms=3600000", PATIENT];
+const RARELY: [&str; 3] = ["remote.backup.enable=true", "remote.backup.interval.ms=3600000", LONG_SHUTDOWN];
 
 #[test]
 fn a_clean_stop_stores_all_and_counts_what_stays_on_the_disk() {
@@ -75,7 +75,7 @@ fn a_last_backup_that_fails_says_so() {
 #[test]
 fn a_bucket_that_hangs_does_not_hold_up_a_stop() {
     let node = Node::filled(1, &[("remote.backup.enable", "true"), ("remote.backup.shutdown.timeout.ms", "500")]);
-    node.disturb(Operation::Put, "backup", Fault::Delay(Duration::from_secs(3600)));
+    node.inject_fault(Operation::Put, "backup", Fault::Delay(Duration::from_secs(3600)));
     let store = node.store.clone();
     let stopping = std::thread::spawn(move || drop(node));
     wait_until("the node has stopped", || stopping.is_finished());

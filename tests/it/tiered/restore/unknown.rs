@@ -40,7 +40,7 @@ fn start() -> (Tiered, impl Fn()) {
 }
 
 #[test]
-fn late_partitions_come_back_and_late_topics_are_named_until_they_are_added() {
+fn late_partitions_are_restored_and_late_topics_reported_until_added() {
     let (mut tiered, set_back) = start();
     grow(&tiered);
     tiered.create("late", "1", &[]);

@@ -65,7 +65,7 @@ async fn several_topics_go_to_a_cluster_or_a_folder_after_all_are_checked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_range_of_time_is_a_part_of_each_partition_without_holes() {
+async fn a_time_range_selects_contiguous_offsets() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
     let copy = |words: &str| copy(dir.path(), &broker, words);
     let range = |words: &str, from: i64, to: i64| copy(&format!("{words} --from {} --to {}", LONG_AGO + from, LONG_AGO + to));
@@ -101,7 +101,7 @@ async fn a_range_of_time_is_a_part_of_each_partition_without_holes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_marker_of_a_transaction_is_no_record_of_its_time() {
+async fn a_time_range_ignores_transaction_markers() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
     let mut connection = broker.connect();
     connection.create_topic_with("t", 1, &[FOR_EVER]);

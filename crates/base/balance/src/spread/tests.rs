@@ -4,7 +4,7 @@ use crate::tests::{LOOKS, MIB, Random};
 type Assignment = super::Assignment<usize>;
 type Sizes = BTreeMap<usize, u64>;
 
-const EVEN: Wish = Wish { replication_factor: None, is_even: true };
+const EVEN: PlacementGoal = PlacementGoal { replication_factor: None, is_even: true };
 
 fn brokers(racks: &[Option<&str>]) -> Brokers {
     (1..).zip(racks).map(|(id, rack)| (id, Broker { rack: rack.map(str::to_owned), ..Broker::default() })).collect()
@@ -14,11 +14,11 @@ fn partitions(replicas: &[&[i32]]) -> Assignment {
     replicas.iter().enumerate().map(|(at, replicas)| (at, replicas.to_vec())).collect()
 }
 
-fn plan(old: &Assignment, sizes: &Sizes, brokers: &Brokers, wish: Wish) -> Result<Assignment, TooFewBrokers<usize>> {
+fn plan(old: &Assignment, sizes: &Sizes, brokers: &Brokers, wish: PlacementGoal) -> Result<Assignment, TooFewBrokers<usize>> {
     spread(old, &Assignment::new(), sizes, brokers, wish)
 }
 
-fn spread_out(replicas: &[&[i32]], brokers: &Brokers, wish: Wish) -> Vec<Vec<i32>> {
+fn spread_out(replicas: &[&[i32]], brokers: &Brokers, wish: PlacementGoal) -> Vec<Vec<i32>> {
     plan(&partitions(replicas), &Sizes::new(), brokers, wish).unwrap().into_values().collect()
 }
 
@@ -44,16 +44,16 @@ fn scattered(random: &mut Random, count: usize, brokers: i32, factor: usize) -> 
 }
 
 #[test]
-fn only_what_has_to_leave_moves() {
+fn only_replicas_on_removed_brokers_move() {
     let mut left = brokers(&[None; 4]);
     left.remove(&3);
-    assert_eq!(spread_out(&[&[3, 1], &[1, 3], &[1, 2], &[3, 2]], &left, Wish::default()), [[4, 1], [1, 4], [1, 2], [2, 4]]);
+    assert_eq!(spread_out(&[&[3, 1], &[1, 3], &[1, 2], &[3, 2]], &left, PlacementGoal::default()), [[4, 1], [1, 4], [1, 2], [2, 4]]);
 }
 
 #[test]
 fn the_replication_factor_grows_into_other_racks_and_shrinks_from_the_end() {
     let brokers = brokers(&[Some("a"), Some("a"), Some("b")]);
-    let to = |count| Wish { replication_factor: Some(count), ..Wish::default() };
+    let to = |count| PlacementGoal { replication_factor: Some(count), ..PlacementGoal::default() };
     assert_eq!(spread_out(&[&[1], &[3]], &brokers, to(2)), [[1, 3], [3, 2]]);
     assert_eq!(spread_out(&[&[1, 3, 2]], &brokers, to(2)), [[1, 3]]);
     let error = plan(&partitions(&[&[1]]), &Sizes::new(), &brokers, to(4)).unwrap_err();
@@ -81,15 +81,15 @@ fn the_error_names_the_broker_that_lacks_room() {
     let mut brokers = brokers(&[None; 2]);
     brokers.insert(2, Broker { room: Some(15), ..Broker::default() });
     let sizes = Sizes::from([(0, 10), (1, 10)]);
-    let error = plan(&partitions(&[&[1, 3], &[1, 3]]), &sizes, &brokers, Wish::default()).unwrap_err();
+    let error = plan(&partitions(&[&[1, 3], &[1, 3]]), &sizes, &brokers, PlacementGoal::default()).unwrap_err();
     assert_eq!((error.partition, error.count, error.usable, error.obstacle.as_deref()), (1, 2, 1, Some("broker 2 is too full")));
     brokers.insert(2, Broker { state: State::Settled, ..Broker::default() });
-    let error = plan(&partitions(&[&[1, 3]]), &sizes, &brokers, Wish::default()).unwrap_err();
+    let error = plan(&partitions(&[&[1, 3]]), &sizes, &brokers, PlacementGoal::default()).unwrap_err();
     assert!(error.obstacle.unwrap().contains("only added brokers get replicas, and not broker 2"));
 }
 
 #[test]
-fn every_plan_keeps_the_rules() {
+fn random_plans_keep_placement_invariants() {
     let mut planned = 0;
     for seed in 0..500 {
         let mut random = Random::new(seed);
@@ -110,7 +110,7 @@ fn every_plan_keeps_the_rules() {
         // One broker is to be emptied in half of the cases.
         let leaving = random.below(2) as i32;
         let (old, sizes) = scattered(&mut random, number, count + leaving, factor);
-        let wish = Wish { replication_factor: None, is_even: random.one_in(2) };
+        let wish = PlacementGoal { replication_factor: None, is_even: random.one_in(2) };
         let is_free = |broker: &&Broker| broker.state == State::Open && broker.room.is_none();
         let Ok(new) = plan(&old, &sizes, &brokers, wish) else {
             assert!(brokers.values().filter(is_free).count() < factor, "seed {seed}: there were enough brokers");
@@ -157,10 +157,10 @@ fn a_new_broker_gets_its_share_of_bytes_and_leaders_and_nothing_else_moves() {
 }
 
 #[test]
-fn an_emptied_broker_costs_only_its_own_bytes_and_leaves_the_others_even() {
+fn drain_copies_only_the_drained_bytes_and_stays_balanced() {
     for seed in 0..40 {
         let (old, sizes) = scattered(&mut Random::new(seed), 400, 5, 2);
-        let new = plan(&old, &sizes, &brokers(&[None; 4]), Wish::default()).unwrap();
+        let new = plan(&old, &sizes, &brokers(&[None; 4]), PlacementGoal::default()).unwrap();
         let copied: u64 = (1..=4).flat_map(|id| copied_to(&old, &new, &sizes, id)).sum();
         assert_eq!(copied, bytes_on(&old, &sizes, 5), "seed {seed}");
         let share = sizes.values().sum::<u64>() * 2 / 4;
@@ -169,7 +169,7 @@ fn an_emptied_broker_costs_only_its_own_bytes_and_leaves_the_others_even() {
 }
 
 #[test]
-fn the_cost_of_a_partition_does_not_grow_with_their_number() {
+fn planning_cost_is_linear_in_partitions() {
     // Broker 7 can take replicas only from its own rack, so most scans find nothing to move.
     let brokers = brokers(&["a", "b", "c", "a", "b", "c", "a"].map(Some));
     let looks = |count: usize| {

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::MIB;
-use super::world::{Disk, MINUTE, SECOND, World, given_up, hindrances};
-use crate::Trouble::{Paused, Unmended};
+use super::world::{Disk, MINUTE, SECOND, World, given_up, problems};
+use crate::ProblemKind::{Paused, Unfixed};
 use crate::{Balancer, Cause, Event, Measure, Move, Partition, Reason, Round, Timers};
 
 fn continuous() -> Balancer {
@@ -37,7 +37,7 @@ pub(super) fn after(world: &mut World, balancer: &mut Balancer, time: Duration) 
 }
 
 #[test]
-fn a_dead_broker_is_healed_after_its_timer_and_its_copy_stays_until_then() {
+fn dead_brokers_replicas_are_replaced_only_after_the_delay() {
     let (mut world, mut balancer) = (ring(), continuous());
     world.stop(4);
     assert_eq!(hindered(&world.round(&mut balancer, SECOND)), [Cause::Waiting, Cause::Down(4)]);
@@ -52,7 +52,7 @@ fn a_dead_broker_is_healed_after_its_timer_and_its_copy_stays_until_then() {
 }
 
 #[test]
-fn the_timer_begins_again_for_a_broker_that_flaps_for_a_new_balancer_and_after_blindness() {
+fn repair_timer_resets_on_flapping_restart_or_lost_connection() {
     let (mut world, mut balancer) = (ring(), continuous());
     let interruptions: [fn(&mut World, &mut Balancer); 3] = [
         |world, balancer| {
@@ -61,7 +61,7 @@ fn the_timer_begins_again_for_a_broker_that_flaps_for_a_new_balancer_and_after_b
             world.stop(4);
         },
         |_, balancer| *balancer = continuous(),
-        |_, balancer| balancer.lose_sight(),
+        |_, balancer| balancer.reset_timers(),
     ];
     world.stop(4);
     for interrupt in interruptions {
@@ -112,7 +112,7 @@ fn with_over_a_third_of_the_brokers_down_it_only_reports() {
     world.stop(2);
     world.stop(4);
     assert_eq!(world.plan().moves, []);
-    assert!(hindrances(&world.plan()).contains(&(Unmended(Reason::BrokerDown(2)), Cause::TooManyDown)));
+    assert!(problems(&world.plan()).contains(&(Unfixed(Reason::BrokerDown(2)), Cause::TooManyDown)));
     assert_eq!(after(&mut world, &mut balancer, 60 * MINUTE).begin, []);
     world.start(2);
     assert_eq!(after(&mut world, &mut balancer, 14 * MINUTE).begin, [], "the other may be about to return too");
@@ -120,12 +120,12 @@ fn with_over_a_third_of_the_brokers_down_it_only_reports() {
 }
 
 #[test]
-fn evening_begins_after_ten_minutes_of_skew_and_pauses_for_a_restart() {
+fn balancing_starts_after_ten_minutes_of_skew_and_pauses_for_a_restart() {
     let (mut world, mut balancer) = (lopsided(), continuous());
     assert_eq!(after(&mut world, &mut balancer, 9 * MINUTE).begin, []);
     world.stop(1);
     assert_eq!(after(&mut world, &mut balancer, 5 * MINUTE).begin, []);
-    assert_eq!(hindrances(&Balancer::once(world.now, &world.view(), true, false).1), [(Paused, Cause::Down(1))]);
+    assert_eq!(problems(&Balancer::once(world.now, &world.view(), true, false).1), [(Paused, Cause::Down(1))]);
     world.start(1);
     assert_eq!(after(&mut world, &mut balancer, 9 * MINUTE).begin, []);
     assert_ne!(world.round(&mut balancer, MINUTE).begin, []);
@@ -134,7 +134,7 @@ fn evening_begins_after_ten_minutes_of_skew_and_pauses_for_a_restart() {
 }
 
 #[test]
-fn a_skew_below_a_fifth_moves_nothing_unless_a_person_asks_or_a_run_was_interrupted() {
+fn skew_below_20_percent_is_fixed_only_by_manual_or_resumed_runs() {
     let skewed = |count| World::of("--").with("t", count, &[1], 10).with("u", 200 - count, &[2], 10);
     assert_eq!(after(&mut skewed(115), &mut continuous(), 60 * MINUTE).begin, []);
     assert_eq!(skewed(115).plan().moves.len(), 10);
@@ -143,7 +143,7 @@ fn a_skew_below_a_fifth_moves_nothing_unless_a_person_asks_or_a_run_was_interrup
 }
 
 #[test]
-fn a_balancer_at_rest_wakes_when_the_load_changes_or_an_obstacle_goes() {
+fn converged_balancer_replans_when_load_changes_or_a_blocker_clears() {
     let (mut world, mut balancer) = (World::of("--").with("t", 100, &[1], 10).with("u", 100, &[2], 10), continuous());
     assert_eq!(after(&mut world, &mut balancer, 60 * MINUTE).begin, []);
     world.logs[..100].iter_mut().for_each(|it| (it.state.size, it.state.min_isr) = (20 * MIB, 2));
@@ -159,14 +159,14 @@ fn a_partition_moves_at_most_once_in_six_hours() {
     after(&mut world, &mut balancer, 10 * MINUTE);
     world.finish(&mut balancer);
     world.logs.iter_mut().filter(|it| it.state.replicas == [2]).for_each(|it| it.state.size *= 10);
-    assert_eq!(hindered(&world.round(&mut balancer, SECOND)), [Cause::Resting]);
+    assert_eq!(hindered(&world.round(&mut balancer, SECOND)), [Cause::Cooldown]);
     assert_eq!(world.round(&mut balancer, 300 * MINUTE).begin, []);
     world.round(&mut balancer, 60 * MINUTE);
     assert_ne!(world.round(&mut balancer, 10 * MINUTE).begin, []);
 }
 
 #[test]
-fn a_broker_takes_part_in_five_copies_at_a_time() {
+fn broker_has_at_most_five_concurrent_moves() {
     let mut world = lopsided();
     let mut balancer = once(&world);
     let copies = |round: Round| round.begin.iter().filter(|it| !it.copies.is_empty()).count();
@@ -174,7 +174,7 @@ fn a_broker_takes_part_in_five_copies_at_a_time() {
 }
 
 #[test]
-fn a_new_balancer_takes_over_the_marked_moves_and_plans_on_their_end() {
+fn new_balancer_adopts_running_moves_and_plans_from_their_targets() {
     let mut world = lopsided();
     let (mut first, whole) = Balancer::once(world.now, &world.view(), false, false);
     world.round(&mut first, SECOND);
@@ -187,7 +187,7 @@ fn a_new_balancer_takes_over_the_marked_moves_and_plans_on_their_end() {
 }
 
 #[test]
-fn a_full_volume_is_not_emptied_by_a_plan_that_forgets_its_moves() {
+fn replanning_counts_moves_already_leaving_a_full_volume() {
     let mut world = World::of("--").with("t", 10, &[1], 100).with("u", 6, &[2], 100);
     world.machine(1).disks[0].total = 1100 * MIB;
     let mut first = once(&world);
@@ -196,7 +196,7 @@ fn a_full_volume_is_not_emptied_by_a_plan_that_forgets_its_moves() {
 }
 
 #[test]
-fn a_volume_is_relieved_to_its_mark_and_no_further_although_files_are_deleted_late() {
+fn delayed_file_deletion_does_not_cause_extra_moves() {
     let mut world = World::of("--").with("t", 90, &[1], 10).with("u", 60, &[2], 10);
     world.machine(1).disks[0].total = 1000 * MIB;
     let mut balancer = continuous();
@@ -214,21 +214,21 @@ fn a_volume_is_relieved_to_its_mark_and_no_further_although_files_are_deleted_la
 }
 
 #[test]
-fn the_moves_of_a_person_are_not_touched_and_pause_all_but_healing() {
+fn manual_reassignments_are_kept_and_pause_all_but_repairs() {
     let mut world = lopsided().with("u", 1, &[1, 2], 100);
     world.machines.insert(4, world.machines[&3].clone());
     world.reassign(30, &[1, 4]);
-    assert_eq!((world.plan().moves, hindrances(&world.plan())), (vec![], vec![(Paused, Cause::OthersMove)]));
+    assert_eq!((world.plan().moves, problems(&world.plan())), (vec![], vec![(Paused, Cause::OthersMove)]));
     world.stop(4);
     let mut balancer = continuous();
     let round = after(&mut world, &mut balancer, 60 * MINUTE);
-    assert!(round.do_others_move && round.cancel.is_empty() && round.begin.is_empty(), "{round:?}");
+    assert!(round.has_other_moves && round.cancel.is_empty() && round.begin.is_empty(), "{round:?}");
     world.stop(2);
     assert_eq!(world.plan().moves.len(), 30);
 }
 
 #[test]
-fn a_person_who_changes_or_cancels_a_move_ends_the_plan() {
+fn manually_changed_or_cancelled_move_ends_the_plan() {
     for is_cancelled in [false, true] {
         let mut world = lopsided();
         let mut balancer = once(&world);
@@ -289,7 +289,7 @@ fn a_topic_may_be_deleted_while_it_moves() {
 }
 
 #[test]
-fn a_move_that_gains_nothing_is_reported_once_with_the_rate_that_it_needs() {
+fn stalled_move_is_reported_once_with_the_required_rate() {
     let mut world = World::of("--").with("t", 4, &[1], 100);
     world.logs.iter_mut().for_each(|it| it.state.rate = 3 * MIB);
     let mut balancer = once(&world);
@@ -314,7 +314,7 @@ fn a_partition_stays_if_its_move_would_refuse_writes_or_could_not_be_throttled()
         let mut world = lopsided();
         let mut earlier = once(&world);
         world.logs.iter_mut().for_each(|it| change(&mut it.state));
-        assert_eq!((world.plan().moves, hindrances(&world.plan())), (vec![], vec![(Unmended(Reason::Skew(Measure::Bytes)), cause)]));
+        assert_eq!((world.plan().moves, problems(&world.plan())), (vec![], vec![(Unfixed(Reason::Skew(Measure::Bytes)), cause)]));
         assert!(world.round(&mut earlier, SECOND).begin.iter().all(|it| it.copies.is_empty()), "{cause}");
     }
 }
@@ -351,7 +351,7 @@ fn a_lost_replica_goes_elsewhere_after_a_refusal() {
 }
 
 #[test]
-fn a_move_to_a_directory_that_fills_up_is_taken_back() {
+fn move_to_a_directory_that_fills_up_is_cancelled() {
     let mut world = World::of("-").with("a", 2, &[1], 7000);
     world.machine(1).disks.push(Disk { total: 16_000 * MIB, ..Disk::default() });
     let mut balancer = continuous();

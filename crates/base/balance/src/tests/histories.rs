@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::world::{Disk, MINUTE, SECOND, World};
 use super::{LOOKS, MIB, Random};
-use crate::{Balancer, Measure, Move, Reason, Timers, Trouble};
+use crate::{Balancer, Measure, Move, Reason, Timers, ProblemKind};
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
@@ -62,14 +62,14 @@ fn racks(world: &World, replicas: &[i32]) -> usize {
 }
 
 #[test]
-fn one_plan_mends_what_it_does_not_name_and_a_second_moves_nothing() {
+fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
     for_seeds(200, |random| {
         let mut world = random_world(random);
         let before = world.clone();
         let (mut balancer, plan) = Balancer::once(world.now, &world.view(), false, false);
         let given_up = world.finish(&mut balancer);
         check(given_up.is_empty(), || format!("gave up: {given_up:?}"))?;
-        let names = |reason| plan.hindrances.iter().any(|it| it.trouble == Trouble::Unmended(reason));
+        let names = |reason| plan.problems.iter().any(|it| it.trouble == ProblemKind::Unfixed(reason));
         let was = before.fullness();
         for ((id, disk), percent) in world.fullness().into_iter().filter(|((id, _), _)| !world.machines[id].is_down) {
             check(percent <= 80.0 || names(Reason::VolumeFull(id)), || format!("broker {id} is {percent} % full"))?;
@@ -86,7 +86,7 @@ fn one_plan_mends_what_it_does_not_name_and_a_second_moves_nothing() {
 }
 
 #[test]
-fn a_balancer_comes_to_rest_and_stays_there_under_load_that_wavers() {
+fn balancer_converges_under_fluctuating_load() {
     for_seeds(200, |random| {
         let (mut world, mut balancer) = (random_world(random), Balancer::continuous(Timers::default(), false));
         // A down broker pauses balancing until its repair timer expires.
@@ -135,7 +135,7 @@ fn large_world(random: &mut Random, brokers: u64, empty: u64, partitions: u64) -
 }
 
 #[test]
-fn a_plan_ends_within_a_twentieth_of_the_mean_and_copies_little_more_than_the_least() {
+fn plan_balances_within_5_percent_with_near_minimal_copying() {
     for_seeds(20, |random| {
         let (brokers, empty) = (6 + 3 * random.below(3), random.below(4));
         let mut world = large_world(random, brokers, empty, 600);

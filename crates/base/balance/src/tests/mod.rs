@@ -15,7 +15,7 @@ thread_local! {
 }
 
 /// Counts one partition visit by the planner, to measure its cost.
-pub(crate) fn count_look() {
+pub(crate) fn count_visit() {
     LOOKS.set(LOOKS.get() + 1);
 }
 

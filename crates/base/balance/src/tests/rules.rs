@@ -16,7 +16,7 @@ fn in_mode(mode: Mode) -> Rules {
 }
 
 #[test]
-fn each_mode_plans_and_begins_only_its_part() {
+fn each_mode_plans_and_starts_only_its_kinds_of_moves() {
     let mut broken = ring();
     broken.stop(4);
     let paused = Rules { is_paused: true, ..Rules::default() };
@@ -55,7 +55,7 @@ fn a_balancer_that_is_switched_off_still_cancels_a_move_to_a_dead_broker() {
 }
 
 #[test]
-fn advice_ends_when_a_person_has_followed_it() {
+fn advised_move_is_dropped_once_applied_manually() {
     let (mut world, mut balancer) = (lopsided(), with(in_mode(Mode::Advise)));
     after(&mut world, &mut balancer, 20 * MINUTE);
     assert!(!balancer.is_idle());
@@ -65,11 +65,11 @@ fn advice_ends_when_a_person_has_followed_it() {
 }
 
 #[test]
-fn an_excluded_topic_is_healed_but_not_evened_out() {
+fn excluded_topic_is_repaired_but_not_balanced() {
     let (mut world, mut balancer) = (World::of("----").with("t", 12, &[1, 2], 100), with(Rules::default()));
     world.logs.iter_mut().for_each(|it| it.state.is_excluded = true);
     assert_eq!(after(&mut world, &mut balancer, 20 * MINUTE).begin, []);
-    assert!(balancer.hindrances().iter().any(|it| it.cause == Cause::Excluded), "{:?}", balancer.hindrances());
+    assert!(balancer.problems().iter().any(|it| it.cause == Cause::Excluded), "{:?}", balancer.problems());
     world.stop(2);
     after(&mut world, &mut balancer, 20 * MINUTE);
     world.finish(&mut balancer);
@@ -77,7 +77,7 @@ fn an_excluded_topic_is_healed_but_not_evened_out() {
 }
 
 #[test]
-fn the_limits_for_disks_and_moves_are_the_operators() {
+fn disk_and_move_limits_are_configurable() {
     let begun = |rules: Rules| {
         let mut world = lopsided();
         world.machine(1).disks[0].total = 5000 * MIB;
@@ -88,7 +88,7 @@ fn the_limits_for_disks_and_moves_are_the_operators() {
 }
 
 #[test]
-fn a_returning_broker_does_not_cost_a_copy_that_is_in_sync() {
+fn in_sync_replacement_is_kept_when_the_broker_returns() {
     let (mut world, mut balancer) = (World::of("-------").with("t", 1, &[1, 2, 3], 100), with(in_mode(Mode::Heal)));
     [2, 3].into_iter().for_each(|id| world.stop(id));
     let arrived = after(&mut world, &mut balancer, 20 * MINUTE).begin[0].copies[0].broker;
@@ -124,7 +124,7 @@ fn a_silent_broker_keeps_its_cordon_and_unknown_sizes_count_as_large() {
 }
 
 #[test]
-fn evening_gives_way_to_healing_and_its_failure_does_not_delay_that() {
+fn balancing_moves_never_delay_repairs() {
     let mut world = World::of("-----").with("t", 6, &[1, 2], 100).with("t", 6, &[3, 2], 100);
     let mut balancer = with(Rules::default());
     let evening = after(&mut world, &mut balancer, 20 * MINUTE).begin;

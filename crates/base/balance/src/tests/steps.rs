@@ -1,8 +1,8 @@
 //! Tests of each planning step.
 
 use super::MIB;
-use super::world::{Disk, World, hindrances};
-use crate::Trouble::{LeftOut, Unmended};
+use super::world::{Disk, World, problems};
+use crate::ProblemKind::{LeftOut, Unfixed};
 use crate::{Balancer, Cause, Measure, Plan, Reason, Scope, plan};
 
 fn reasons(plan: &Plan) -> Vec<Reason> {
@@ -29,7 +29,7 @@ fn the_partitions_with_the_fewest_replicas_in_sync_are_healed_first() {
 fn two_replicas_in_one_rack_are_better_than_one_too_few() {
     let mut world = World::of("aabc").with("t", 1, &[1, 3, 4], 10);
     world.stop(4);
-    assert_eq!(hindrances(&world.rebalance()), []);
+    assert_eq!(problems(&world.rebalance()), []);
     assert_eq!(world.logs[0].state.replicas, [1, 3, 2]);
     world.start(4);
     assert_eq!(reasons(&world.rebalance()), [Reason::Racks]);
@@ -44,29 +44,29 @@ fn only_the_replicas_on_a_failed_disk_are_replaced() {
     world.machine(1).disks[1].is_offline = true;
     world.settle();
     let plan = world.rebalance();
-    assert_eq!((reasons(&plan), hindrances(&plan).pop()), (vec![Reason::DiskFailed(1)], Some((LeftOut, Cause::Failed(1)))));
+    assert_eq!((reasons(&plan), problems(&plan).pop()), (vec![Reason::DiskFailed(1)], Some((LeftOut, Cause::Failed(1)))));
     assert_eq!(world.mib(), [10, 20, 10]);
 }
 
 #[test]
-fn healing_needs_no_sizes_and_may_fill_a_volume_further_than_evening() {
+fn repair_needs_no_sizes_and_has_a_higher_disk_limit() {
     let mut world = World::of("---").with("t", 2, &[1, 2], 100);
     world.stop(1);
     world.machines.values_mut().for_each(|it| it.disks[0].other = it.disks[0].total / 100 * 85);
     assert_eq!(reasons(&world.plan()), [Reason::BrokerDown(1)]);
     world.machine(3).disks[0].other = 15_560 * MIB;
-    assert!(hindrances(&world.plan()).contains(&(Unmended(Reason::BrokerDown(1)), Cause::NoRoom)));
+    assert!(problems(&world.plan()).contains(&(Unfixed(Reason::BrokerDown(1)), Cause::NoRoom)));
     world.machines.values_mut().for_each(|it| it.is_silent = true);
     assert_eq!(reasons(&world.plan()), [Reason::BrokerDown(1)]);
 }
 
 #[test]
-fn what_cannot_be_mended_is_named_and_the_rest_is_done() {
+fn unfixable_problems_are_reported_and_do_not_block_others() {
     let mut world = World::of("---").with("all", 2, &[1, 2, 3], 10).with("one", 1, &[3], 10).with("two", 1, &[3, 1], 10);
     world.stop(3);
     let plan = world.rebalance();
     assert_eq!(
-        plan.hindrances.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        plan.problems.iter().map(ToString::to_string).collect::<Vec<_>>(),
         [
             "broker 3 is down, and its replicas are not replaced, because there is no leader to copy from (one-0)",
             "broker 3 is down, and its replicas are not replaced, because no other broker can take a replica (all-0 and 1 more)",
@@ -76,7 +76,7 @@ fn what_cannot_be_mended_is_named_and_the_rest_is_done() {
 }
 
 #[test]
-fn a_full_volume_is_relieved_within_its_broker_first_and_no_further_than_needed() {
+fn full_volume_is_freed_minimally_and_within_its_broker_first() {
     let mut world = World::of("--").with("a", 10, &[1], 100).with("b", 10, &[2], 100);
     world.machine(1).disks[0].total = 1100 * MIB;
     second_disk(&mut world, 1, 2000);
@@ -94,19 +94,19 @@ fn nothing_moves_between_full_volumes_or_to_one_that_is_too_small() {
     world.machine(3).disks[0].total = 100 * MIB;
     let plan = world.plan();
     assert_eq!(plan.moves, []);
-    assert_eq!(hindrances(&plan)[..2], [1, 2].map(|id| (Unmended(Reason::VolumeFull(id)), Cause::NoRoom)));
+    assert_eq!(problems(&plan)[..2], [1, 2].map(|id| (Unfixed(Reason::VolumeFull(id)), Cause::NoRoom)));
 }
 
 #[test]
 fn other_programs_do_not_make_a_large_volume_count_as_full() {
     let mut world = World::of("--").with("t", 4, &[1], 100);
     world.machines.values_mut().for_each(|it| it.disks[0] = Disk { total: 1 << 40, other: 950 << 30, ..Disk::default() });
-    assert_eq!(hindrances(&world.rebalance()), []);
+    assert_eq!(problems(&world.rebalance()), []);
     assert_eq!(world.mib(), [200, 200]);
 }
 
 #[test]
-fn a_directory_that_fills_beside_an_empty_one_is_evened_out() {
+fn log_directories_of_a_broker_are_balanced() {
     let mut world = World::of("-").with("t", 20, &[1], 100);
     world.machine(1).disks[0].total = 4000 * MIB;
     second_disk(&mut world, 1, 4001);
@@ -124,9 +124,9 @@ fn a_cordoned_broker_is_neither_filled_nor_emptied() {
 }
 
 #[test]
-fn a_broker_without_a_rack_among_racks_gets_only_what_must_be_healed() {
+fn rackless_broker_gets_only_replacements_for_lost_replicas() {
     let mut world = World::of("ab-").with("t", 6, &[1, 2], 100);
-    assert_eq!(hindrances(&world.rebalance()), [(LeftOut, Cause::NoRack(3))]);
+    assert_eq!(problems(&world.rebalance()), [(LeftOut, Cause::NoRack(3))]);
     assert_eq!(world.mib(), [600, 600, 0]);
     world.stop(1);
     world.rebalance();
@@ -134,7 +134,7 @@ fn a_broker_without_a_rack_among_racks_gets_only_what_must_be_healed() {
 }
 
 #[test]
-fn leaders_are_even_for_each_topic_and_in_all_without_a_copy() {
+fn leaders_are_balanced_per_topic_and_overall_without_copying() {
     let mut world = World::of("---").with("a", 6, &[1, 2, 3], 10).with("b", 6, &[2, 3, 1], 10).with("c", 6, &[3, 1, 2], 10);
     world = ["d", "e", "f"].into_iter().fold(world, |world, topic| world.with(topic, 1, &[1, 2, 3], 10));
     assert!(world.rebalance().moves.iter().all(|it| it.copies.is_empty()));
@@ -191,7 +191,7 @@ fn a_small_disk_gets_only_what_fits() {
     let mut world = World::of("---").with("t", 60, &[1], 100);
     world.machine(3).disks[0].total = 1000 * MIB;
     let plan = world.rebalance();
-    assert_eq!(hindrances(&plan), [(Unmended(Reason::Skew(Measure::Bytes)), Cause::NoRoom)]);
+    assert_eq!(problems(&plan), [(Unfixed(Reason::Skew(Measure::Bytes)), Cause::NoRoom)]);
     assert!(world.mib()[2] == 700 && world.mib()[0].abs_diff(world.mib()[1]) == 100, "{:?}", world.mib());
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::MIB;
-use crate::{Balancer, Broker, Cause, Cluster, Directory, Event, Move, Name, Partition, Plan, Round, Stored, Trouble};
+use crate::{Balancer, Broker, Cause, Cluster, Directory, Event, Move, Name, Partition, Plan, Round, StoredReplica, ProblemKind};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
@@ -92,14 +92,14 @@ impl World {
         }
     }
 
-    fn stored(&self) -> BTreeMap<(i32, usize), Vec<Stored>> {
-        let mut stored = BTreeMap::<_, Vec<Stored>>::new();
+    fn stored(&self) -> BTreeMap<(i32, usize), Vec<StoredReplica>> {
+        let mut stored = BTreeMap::<_, Vec<StoredReplica>>::new();
         for (partition, log) in self.logs.iter().enumerate() {
             for (id, disk, is_future) in
                 log.disks.iter().map(|it| (it.0, it.1, false)).chain(log.futures.iter().map(|it| (it.0, it.1, true)))
             {
                 let size = if is_future || !log.state.replicas.contains(id) { log.copied } else { log.state.size };
-                stored.entry((*id, *disk)).or_default().push(Stored { partition, size, is_future });
+                stored.entry((*id, *disk)).or_default().push(StoredReplica { partition, size, is_future });
             }
         }
         stored
@@ -250,6 +250,6 @@ pub(super) fn given_up(round: &Round) -> Vec<Cause> {
     round.events.iter().filter_map(|event| if let Event::GivenUp(_, cause) = event { Some(*cause) } else { None }).collect()
 }
 
-pub(super) fn hindrances(plan: &Plan) -> Vec<(Trouble, Cause)> {
-    plan.hindrances.iter().map(|it| (it.trouble, it.cause)).collect()
+pub(super) fn problems(plan: &Plan) -> Vec<(ProblemKind, Cause)> {
+    plan.problems.iter().map(|it| (it.trouble, it.cause)).collect()
 }

@@ -1,20 +1,20 @@
 //! The bytes of a ticket cache, in versions 3 and 4. KCM and the keyring use those of version 4.
 
 use crate::binary::Cursor;
-use crate::messages::{Times, Typed};
+use crate::messages::{Times, TypedData};
 use crate::principal::Principal;
 
 pub(crate) struct Contents {
     pub(crate) owner: Principal,
-    pub(crate) tickets: Vec<Stored>,
+    pub(crate) tickets: Vec<CachedTicket>,
 }
 
 /// A ticket whose key may be of any type. A cache keeps its own settings in this form too, as
 /// tickets for services of the realm `X-CACHECONF:`.
-pub(crate) struct Stored {
+pub(crate) struct CachedTicket {
     pub(crate) client: Principal,
     pub(crate) service: Principal,
-    pub(crate) key: Typed,
+    pub(crate) key: TypedData,
     pub(crate) times: Times,
     pub(crate) flags: u32,
     pub(crate) ticket: Vec<u8>,
@@ -38,12 +38,12 @@ pub(crate) fn principal(bytes: &mut Cursor<'_>) -> Option<Principal> {
     Some(Principal { components: (0..count).map(|_| text()).collect::<Option<_>>()?, realm })
 }
 
-pub(crate) fn ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Option<Stored> {
+pub(crate) fn ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Option<CachedTicket> {
     let (client, service) = (principal(bytes)?, principal(bytes)?);
     if repeats_enctype {
         bytes.u16()?;
     }
-    let key = Typed { kind: i64::from(bytes.u16()? as i16), bytes: bytes.counted32()?.to_vec() };
+    let key = TypedData { kind: i64::from(bytes.u16()? as i16), bytes: bytes.counted32()?.to_vec() };
     let mut time = || bytes.u32().map(i64::from);
     let (authenticated, start, end, renew_till) = (time()?, time()?, time()?, time()?);
     let times = Times { start: if start == 0 { authenticated } else { start }, end, renew_till };
@@ -55,5 +55,5 @@ pub(crate) fn ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Option<St
         }
     }
     let (ticket, _second_ticket) = (bytes.counted32()?.to_vec(), bytes.counted32()?);
-    Some(Stored { client, service, key, times, flags, ticket })
+    Some(CachedTicket { client, service, key, times, flags, ticket })
 }

@@ -27,7 +27,7 @@ pub(super) fn read(name: &str, wanted: Option<&Principal>) -> io::Result<Content
         ("session" | "legacy", Some(name)) | (name, None) => (SESSION, format!("_krb_{name}")),
         _ => return Err(io::Error::other("only a persistent, user or session keyring survives after kinit exits")),
     };
-    find(&of_kernel, anchor, &collection, parts.next(), wanted).ok_or_else(|| io::ErrorKind::NotFound.into())
+    find(&read_kernel_key, anchor, &collection, parts.next(), wanted).ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
 /// Returns the id of the user's persistent keyring. The kernel hands it out only as a link in
@@ -36,7 +36,7 @@ fn persistent(uid: &str) -> io::Result<i32> {
     if !uid.is_empty() && uid.parse() != Ok(rustix::process::geteuid().as_raw()) {
         return Err(io::Error::other("it belongs to another user"));
     }
-    let linked = KeyRing::get_persistent(KeyRingIdentifier::Process).ok().and_then(|_| members(&of_kernel, PROCESS));
+    let linked = KeyRing::get_persistent(KeyRingIdentifier::Process).ok().and_then(|_| members(&read_kernel_key, PROCESS));
     Ok(linked.into_iter().flatten().find(|member| member.name.starts_with("_persistent.")).map_or_else(user, |member| member.id))
 }
 
@@ -46,7 +46,7 @@ fn user() -> i32 {
     KeyRingIdentifier::User as i32
 }
 
-fn of_kernel(id: i32) -> Option<(String, Vec<u8>)> {
+fn read_kernel_key(id: i32) -> Option<(String, Vec<u8>)> {
     let (key, mut content) = (Key::from_id(KeySerialId::new(id)), vec![0; MAX_KEY_BYTES]);
     let len = key.read(&mut content).ok()?;
     Some((key.metadata().ok()?.get_description().to_owned(), content.get(..len)?.to_vec()))
@@ -91,7 +91,7 @@ mod tests {
 
     /// Mocks the kernel keyring, because containers usually forbid its system calls.
     #[test]
-    fn a_collection_gives_the_named_the_wanted_or_the_primary_cache() {
+    fn cache_is_selected_by_name_then_principal_then_primary() {
         let kdc = TestKdc::start("A");
         let (ann, bob, service, realm) = (kdc.principal("ann"), kdc.principal("bob"), kdc.principal("krbtgt/A"), kdc.realm());
         let ring = |ids: &[i32]| ids.iter().flat_map(|id| id.to_ne_bytes()).collect::<Vec<u8>>();

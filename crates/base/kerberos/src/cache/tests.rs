@@ -18,7 +18,7 @@ fn granting(kdc: &TestKdc, client: &str, end: i64) -> Credential {
 }
 
 #[test]
-fn the_longest_ticket_counts_and_settings_and_a_torn_end_do_not() {
+fn longest_lived_ticket_wins_ignoring_config_entries_and_torn_tail() {
     let (kdc, file) = (TestKdc::start("A"), tempfile::NamedTempFile::new().unwrap());
     let read = |wanted, now| read(&Config::default(), file.path().to_str(), wanted, now);
     let setting =
@@ -79,7 +79,7 @@ fn a_kcm_daemon_is_only_asked_to_read() {
 
 /// `kinit`, `kvno` and `ktadd` of MIT Kerberos 1.20 wrote the files, in a realm that no longer exists.
 #[test]
-fn the_keytab_of_mit_opens_the_tickets_in_its_cache() {
+fn mit_keytab_decrypts_tickets_in_mit_cache() {
     let keytab = Keytab::open(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/mit.keytab")).unwrap();
     let Contents { owner, tickets } = format::file(include_bytes!("../../testdata/mit.ccache")).unwrap();
     let mut enctypes = Vec::new();

@@ -54,7 +54,7 @@ fn a_file_reads_the_same_however_it_was_saved() {
 }
 
 #[test]
-fn includes_come_in_order_and_a_circle_is_refused() {
+fn includes_are_ordered_and_cycles_are_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let (main, parts) = (folder.path().join("krb5.conf"), folder.path().join("parts"));
     std::fs::create_dir(&parts).unwrap();
@@ -78,7 +78,7 @@ fn lists_of_encryption_types_have_families_and_exclusions() {
 }
 
 #[test]
-fn a_mistake_is_refused_with_its_place() {
+fn config_errors_report_their_location() {
     has(libdefaults("clockskew = soon").unwrap_err(), "clockskew in krb5.conf is \"soon\"");
     has(libdefaults("default_realm A").unwrap_err(), "line 2: this is not a setting");
     has(libdefaults("}").unwrap_err(), "line 2: this } closes nothing");

@@ -36,7 +36,7 @@ fn a_forged_number_of_iterations_is_refused() {
 }
 
 #[test]
-fn stealing_gives_the_vectors_of_rfc_3962() {
+fn ciphertext_stealing_matches_rfc_3962_vectors() {
     let (aes, text) = (Aes::new(b"chicken teriyaki"), b"I would like the General Gau's Chicken, please, and wonton soup.");
     for cipher in [
         "c6353568f2bf8cb4d8a580362da7ff7f97",
@@ -68,14 +68,14 @@ fn encryption_and_checksums_give_the_vectors_of_rfc_8009() {
 }
 
 #[test]
-fn a_key_does_not_show() {
+fn debug_output_hides_the_key() {
     assert_eq!(format!("{:?}", Key::random(Aes128Sha1).unwrap()), "[hidden aes128-cts-hmac-sha1-96 key]");
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
     #[test]
-    fn only_the_unchanged_text_opens_and_only_for_its_use(kind in 0..4usize, plain in prop::collection::vec(any::<u8>(), 0..70), bit: usize) {
+    fn decryption_fails_for_modified_ciphertext_or_wrong_usage(kind in 0..4usize, plain in prop::collection::vec(any::<u8>(), 0..70), bit: usize) {
         let key = Key::random(Enctype::ALL[kind]).unwrap();
         let mut text = key.encrypt(Usage::Ticket, &plain).unwrap();
         prop_assert_eq!(key.decrypt(Usage::Ticket, &text), Some(plain));

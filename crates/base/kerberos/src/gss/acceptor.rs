@@ -15,9 +15,9 @@ use super::replay::ReplayCache;
 use super::token::{self, MUTUAL, MUTUAL_REQUIRED};
 use crate::config::Config;
 use crate::crypto::{Enctype, Key, Usage, random_number};
-use crate::error::{Error, Kind, clock_skew, date, some_of};
+use crate::error::{Error, Kind, clock_skew, date, first_few};
 use crate::keytab::Keytab;
-use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, INVALID, Typed, flag};
+use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, INVALID, TypedData, flag};
 use crate::principal::Principal;
 
 /// Twice the largest token of Active Directory.
@@ -96,7 +96,7 @@ impl Acceptor {
             return Ok((context, None));
         }
         let (subkey, sequence) = (Key::random(context.key.enctype())?, random_number()?);
-        let reply = ApReply { time: authenticator.time, subkey: Some(Typed::of_key(&subkey)), sequence: Some(sequence) };
+        let reply = ApReply { time: authenticator.time, subkey: Some(TypedData::of_key(&subkey)), sequence: Some(sequence) };
         (context.key, context.has_acceptor_subkey, context.next_sent) = (subkey, true, sequence.into());
         Ok((context, Some(token::frame(token::REPLY, &reply.seal(&session_key)?))))
     }
@@ -121,7 +121,7 @@ impl Acceptor {
             }
         }
         let (keytab, enctype) = (self.keytab.name(), enctype.name());
-        let versions = some_of(&keys.iter().map(|entry| entry.version.to_string()).collect::<Vec<_>>());
+        let versions = first_few(&keys.iter().map(|entry| entry.version.to_string()).collect::<Vec<_>>());
         Err(Error::new(match (keys.first(), version) {
             (None, _) => format!("{subject} needs a key of the type {enctype}, which {keytab} lacks; export the keytab again"),
             (Some(newest), Some(version)) if version != newest.version => {
@@ -147,7 +147,7 @@ impl Acceptor {
         if ticket.times.start - now > skew {
             let start = date(ticket.times.start);
             let text = format!("the ticket of {client} is not valid before {start}; set the clocks of the KDC and this machine by NTP");
-            return Err(Error::of(Kind::Passing, &text));
+            return Err(Error::of(Kind::Transient, &text));
         }
         if now - ticket.times.end > skew {
             return refused(&format!("expired at {}; let the client run kinit", date(ticket.times.end)));
@@ -172,7 +172,7 @@ impl Acceptor {
         transited.is_empty() || transited.split(|byte| *byte == b',').all(|realm| listed.iter().any(|listed| listed.as_bytes() == realm))
     }
 
-    fn permitted_key(&self, key: &Typed, client: &Principal) -> Result<Key, Error> {
+    fn permitted_key(&self, key: &TypedData, client: &Principal) -> Result<Key, Error> {
         let subject = format!("the session with {client}");
         let key = key.to_key(&subject)?;
         self.permit(key.enctype(), &subject).map(|_| key)

@@ -7,14 +7,14 @@ use super::token::{self, MUTUAL, MUTUAL_REQUIRED, REPLAY_SEQUENCE_CONFIDENTIALIT
 use crate::credential::{Credential, moment};
 use crate::crypto::{Key, Usage, random_number};
 use crate::error::{Error, clock_skew};
-use crate::messages::{ApReply, ApRequest, Authenticator, Encrypted, KrbError, Moment, Typed};
+use crate::messages::{ApReply, ApRequest, Authenticator, Encrypted, KrbError, Timestamp, TypedData};
 
 /// The client's side of a context that is not established yet.
 #[derive(Debug)]
 pub struct Initiator {
     context: Context,
     session_key: Key,
-    time: Moment,
+    time: Timestamp,
     mutual: bool,
 }
 
@@ -27,7 +27,7 @@ impl Initiator {
             client: ticket.client.clone(),
             checksum: Some(token::checksum(flags | REPLAY_SEQUENCE_CONFIDENTIALITY_INTEGRITY)),
             time,
-            subkey: Some(Typed::of_key(&subkey)),
+            subkey: Some(TypedData::of_key(&subkey)),
             sequence: Some(sequence),
             authorization: Vec::new(),
         };

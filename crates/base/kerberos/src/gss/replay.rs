@@ -12,20 +12,20 @@ use std::collections::{BTreeSet, HashMap};
 use ring::digest::{SHA256, digest};
 
 use crate::error::{Error, Kind};
-use crate::messages::Moment;
+use crate::messages::Timestamp;
 use crate::principal::Principal;
 
 /// Enough for 200 logins per second for five minutes. Beyond it, the oldest entries are evicted.
-const MAX_OF_A_CLIENT: usize = 1 << 16;
+const MAX_PER_CLIENT: usize = 1 << 16;
 /// Beyond this, a login evicts its client's oldest entry. Rejecting it would let one user lock out
 /// all others, since Active Directory issues tickets for any casing of a name.
-const MAX_OF_ALL: usize = 1 << 20;
+const MAX_ENTRIES: usize = 1 << 20;
 const SWEEP_SECS: u64 = 10;
 
 pub(super) struct ReplayCache {
-    pub(super) max_of_a_client: usize,
-    pub(super) max_of_all: usize,
-    clients: HashMap<Principal, Seen>,
+    pub(super) max_per_client: usize,
+    pub(super) max_entries: usize,
+    clients: HashMap<Principal, ClientEntries>,
     len: usize,
     /// The timestamp in microseconds at or below which authenticators are rejected.
     floor: i64,
@@ -35,7 +35,7 @@ pub(super) struct ReplayCache {
 }
 
 #[derive(Default)]
-struct Seen {
+struct ClientEntries {
     /// Each authenticator's timestamp in microseconds, and its truncated hash.
     authenticators: BTreeSet<(i64, [u8; 16])>,
     floor: i64,
@@ -43,29 +43,29 @@ struct Seen {
 
 impl Default for ReplayCache {
     fn default() -> ReplayCache {
-        let (max_of_a_client, max_of_all) = (MAX_OF_A_CLIENT, MAX_OF_ALL);
-        ReplayCache { max_of_a_client, max_of_all, clients: HashMap::new(), len: 0, floor: 0, skew_secs: 0, swept_at: 0 }
+        let (max_per_client, max_entries) = (MAX_PER_CLIENT, MAX_ENTRIES);
+        ReplayCache { max_per_client, max_entries, clients: HashMap::new(), len: 0, floor: 0, skew_secs: 0, swept_at: 0 }
     }
 }
 
 impl ReplayCache {
     /// Notes an authenticator by its cipher text, which nobody can vary without the session key.
-    pub(super) fn admit(&mut self, client: &Principal, time: Moment, cipher: &[u8], now: i64, skew_secs: i64) -> Result<(), Error> {
+    pub(super) fn admit(&mut self, client: &Principal, time: Timestamp, cipher: &[u8], now: i64, skew_secs: i64) -> Result<(), Error> {
         self.skew_secs = self.skew_secs.max(skew_secs);
         if now.abs_diff(self.swept_at) >= SWEEP_SECS {
             self.sweep(now);
         }
-        if self.clients.len() >= self.max_of_all && !self.clients.contains_key(client) {
+        if self.clients.len() >= self.max_entries && !self.clients.contains_key(client) {
             let text = format!("{client} is refused, because {} principals fill the replay cache; connect again", self.clients.len());
-            return Err(Error::of(Kind::Passing, &text));
+            return Err(Error::of(Kind::Transient, &text));
         }
         let (micros, hash) = (time.secs * 1_000_000 + i64::from(time.micros), digest(&SHA256, cipher));
         let seen = self.clients.entry(client.clone()).or_default();
         if micros <= self.floor.max(seen.floor) || !seen.authenticators.insert((micros, std::array::from_fn(|index| hash.as_ref()[index])))
         {
-            return Err(Error::of(Kind::Passing, &format!("the request of {client} is a replay, or too old to tell; connect again")));
+            return Err(Error::of(Kind::Transient, &format!("the request of {client} is a replay, or too old to tell; connect again")));
         }
-        let share = if self.len < self.max_of_all { self.max_of_a_client } else { 1 };
+        let share = if self.len < self.max_entries { self.max_per_client } else { 1 };
         if seen.authenticators.len() <= share {
             self.len += 1;
         } else if let Some((oldest, _)) = seen.authenticators.pop_first() {

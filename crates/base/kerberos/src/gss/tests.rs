@@ -9,7 +9,7 @@ use super::token;
 use crate::credential::moment;
 use crate::crypto::{Enctype, Key, Usage};
 use crate::error::has;
-use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, Encrypted, INVALID, Moment, Typed, flag};
+use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, Encrypted, INVALID, Timestamp, TypedData, flag};
 use crate::{Acceptor, Config, Context, Credential, Initiator, Keytab, Principal, TestKdc};
 
 struct Service {
@@ -58,8 +58,8 @@ impl Service {
     }
 }
 
-fn typed(kind: i64, bytes: &[u8]) -> Typed {
-    Typed { kind, bytes: bytes.to_vec() }
+fn typed(kind: i64, bytes: &[u8]) -> TypedData {
+    TypedData { kind, bytes: bytes.to_vec() }
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn both_sides_learn_the_names_and_exchange_messages() {
 }
 
 #[test]
-fn each_check_of_the_ticket_refuses() {
+fn invalid_tickets_are_rejected() {
     let service = Service::new("[capaths]\nFAR = {\nA = NEAR\n}");
     let from_afar = |part: &mut EncTicketPart, realms: &[u8]| (part.client.realm, part.transited) = ("FAR".to_owned(), typed(1, realms));
     let verdict = |change: &dyn Fn(&mut EncTicketPart)| service.verdict(&service.ticket_for("kafka/b1", change), |_| {});
@@ -97,7 +97,7 @@ fn each_check_of_the_ticket_refuses() {
 }
 
 #[test]
-fn each_check_of_the_authenticator_refuses() {
+fn invalid_authenticators_are_rejected() {
     let service = Service::new("[libdefaults]\npermitted_enctypes = aes256-cts");
     let ticket = service.ticket();
     has(service.verdict(&ticket, |it| it.client.components[0] = "Ann".to_owned()), "in the name of Ann@A");
@@ -157,7 +157,7 @@ fn a_service_may_have_any_name_of_its_keytab() {
 }
 
 #[test]
-fn a_rotated_key_counts_as_soon_as_the_keytab_has_it() {
+fn rotated_key_is_used_as_soon_as_the_keytab_has_it() {
     let service = Service::new("");
     let (old, old_keytab) = (service.ticket(), service.kdc.keytab(&["kafka/b1"]));
     service.kdc.add("kafka/b1", "new");
@@ -182,7 +182,7 @@ fn a_client_may_try_again_while_the_keytab_is_being_replaced() {
 }
 
 #[test]
-fn a_token_is_taken_once_and_only_whole() {
+fn replayed_or_modified_token_is_rejected() {
     let service = Service::new("");
     let (_, token) = Initiator::start(&service.ticket(), true).unwrap();
     service.acceptor.accept(&token).unwrap();
@@ -226,7 +226,7 @@ fn a_wrap_token_is_refused_if_reflected_repeated_skipped_or_changed() {
 }
 
 #[test]
-fn the_tokens_of_windows_are_read_with_their_rotation_filler_and_first_number() {
+fn windows_wrap_tokens_are_accepted() {
     let (mut client, server) = Service::new("").establish(false);
     let mut header = [5, 4, 3, 0xff, 0, 16, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     let mut body = server.key.encrypt(Usage::AcceptorSeal, &[&b"text"[..], &[0xff; 16], &header].concat()).unwrap();
@@ -245,11 +245,11 @@ fn the_tokens_of_windows_are_read_with_their_rotation_filler_and_first_number() 
 }
 
 #[test]
-fn a_flood_fills_neither_the_replay_cache_nor_the_place_of_others() {
+fn login_flood_is_bounded_and_does_not_lock_out_others() {
     let mut cache = ReplayCache::default();
-    (cache.max_of_a_client, cache.max_of_all) = (2, 4);
+    (cache.max_per_client, cache.max_entries) = (2, 4);
     let mut admit = |name: &str, secs: i64, now: i64| {
-        cache.admit(&Principal::parse(name, Some("A")).unwrap(), Moment { secs, micros: 0 }, b"", now, 300)
+        cache.admit(&Principal::parse(name, Some("A")).unwrap(), Timestamp { secs, micros: 0 }, b"", now, 300)
     };
     (1200..1210).for_each(|secs| admit("flood", secs, 1000).unwrap());
     has(admit("flood", 1200, 1000).unwrap_err(), "replay");
@@ -269,9 +269,9 @@ proptest! {
     #[test]
     fn no_authenticator_is_admitted_twice_however_the_clock_moves(steps in prop::collection::vec((0..2u8, -30..30i64, 0..200i64), 0..200)) {
         let (mut cache, mut admitted) = (ReplayCache::default(), std::collections::HashSet::new());
-        (cache.max_of_a_client, cache.max_of_all) = (4, 7);
+        (cache.max_per_client, cache.max_entries) = (4, 7);
         for (client, ahead, now) in steps {
-            let (name, time) = (Principal::service("c", &client.to_string(), "A"), Moment { secs: 1000 + now + ahead, micros: 0 });
+            let (name, time) = (Principal::service("c", &client.to_string(), "A"), Timestamp { secs: 1000 + now + ahead, micros: 0 });
             prop_assert!(cache.admit(&name, time, b"", 1000 + now, 30).is_err() || admitted.insert((client, time.secs)));
         }
     }

@@ -1,7 +1,7 @@
 //! The framing and flags of GSS context establishment tokens (RFC 4121, 4.1).
 
 use crate::asn1::{self, APPLICATION, Value};
-use crate::messages::{Typed, flag};
+use crate::messages::{TypedData, flag};
 
 /// 1.2.840.113554.1.2.2, with its tag and length.
 const MECHANISM: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
@@ -32,12 +32,12 @@ pub(super) fn unframe(kind: u8, token: &[u8]) -> Option<&[u8]> {
 }
 
 /// Returns the "checksum" of an authenticator, which in this mechanism only carries the flags.
-pub(super) fn checksum(flags: u32) -> Typed {
-    Typed { kind: CHECKSUM_TYPE, bytes: [&BINDINGS[..], &[0; 16], &flags.to_le_bytes()].concat() }
+pub(super) fn checksum(flags: u32) -> TypedData {
+    TypedData { kind: CHECKSUM_TYPE, bytes: [&BINDINGS[..], &[0; 16], &flags.to_le_bytes()].concat() }
 }
 
 /// Reads the context flags, ignoring channel bindings and delegated credentials.
-pub(super) fn flags(checksum: &Typed) -> Option<u32> {
+pub(super) fn flags(checksum: &TypedData) -> Option<u32> {
     let flags = checksum.bytes.strip_prefix(&BINDINGS).filter(|_| checksum.kind == CHECKSUM_TYPE)?.get(16..20)?;
     flags.try_into().ok().map(u32::from_le_bytes)
 }

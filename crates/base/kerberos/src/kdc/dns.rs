@@ -16,7 +16,7 @@ use crate::binary::{Cursor, read_file};
 use crate::crypto::random;
 
 const SRV: u16 = 33;
-const PATIENCE: Duration = Duration::from_secs(1);
+const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the name servers of this machine.
@@ -31,7 +31,7 @@ pub(super) async fn services(name_servers: &[SocketAddr], name: &str) -> Option<
     let Some(query) = query(name) else { return Some(Vec::new()) };
     for &server in name_servers {
         let ask = async {
-            let answer = net::by_udp(server, &query, PATIENCE).await.ok()?;
+            let answer = net::by_udp(server, &query, RESEND_INTERVAL).await.ok()?;
             let is_truncated = answer.get(2)? & 2 != 0;
             if is_truncated { net::by_tcp(server, &query, 2).await.ok() } else { Some(answer) }
         };

@@ -22,7 +22,7 @@ use crate::crypto::{Enctype, Usage, random_number};
 use crate::error::{Error, Kind, clock_skew};
 use crate::messages::{
     AS_REQ, ApRequest, Authenticator, EncKdcReplyPart, Encrypted, EtypeInfo, KdcReply, KdcRequest, KrbError, PA_ENC_TIMESTAMP,
-    PA_FX_COOKIE, PA_TGS_REQ, RENEWABLE, TGS_REQ, Typed, flag,
+    PA_FX_COOKIE, PA_TGS_REQ, RENEWABLE, TGS_REQ, TypedData, flag,
 };
 use crate::principal::Principal;
 
@@ -64,8 +64,8 @@ impl Kdcs {
             }
             let key = secret.keys(client, shared.unwrap_or(enctypes[0]), &hints).await?.swap_remove(0);
             let timestamp = Encrypted::new(&key, Usage::Timestamp, &moment(self.clock.now_ms()).write())?;
-            let mut padata: Vec<Typed> = demand.padata.into_iter().filter(|data| data.kind == PA_FX_COOKIE).collect();
-            padata.push(Typed { kind: PA_ENC_TIMESTAMP, bytes: timestamp.write() });
+            let mut padata: Vec<TypedData> = demand.padata.into_iter().filter(|data| data.kind == PA_FX_COOKIE).collect();
+            padata.push(TypedData { kind: PA_ENC_TIMESTAMP, bytes: timestamp.write() });
             (request.nonce, proven) = (random_number()?, Some(key));
             answer = self.transport.send(&client.realm, &request.write(AS_REQ, &padata)).await?;
         }
@@ -135,7 +135,7 @@ impl Kdcs {
             let ticket = self.ask(&granting, &service, 0, granting.times.end).await?;
             return if ticket.service.eq_ignore_case(&service) { Ok(ticket) } else { Err(error) };
         }
-        Err(endless(&service))
+        Err(too_many_hops(&service))
     }
 
     /// Returns a cross-realm TGT for `target`, via intermediate realms if needed.
@@ -149,7 +149,7 @@ impl Kdcs {
             let Some(next) = ahead.first() else { return Ok(granting) };
             granting = self.ask(&granting, &Principal::ticket_granting(next, here), 0, granting.times.end).await?;
         }
-        Err(endless(&Principal::ticket_granting(target, &home.client.realm)))
+        Err(too_many_hops(&Principal::ticket_granting(target, &home.client.realm)))
     }
 
     /// Asks the KDC of the service's realm. The caller checks which service the ticket is for.
@@ -157,7 +157,7 @@ impl Kdcs {
         let (client, key) = (&granting.client, &granting.key);
         let enctypes = &self.config.enctypes("default_tgs_enctypes")?;
         let request = KdcRequest { options, client: None, service, till, nonce: random_number()?, enctypes };
-        let proof = Typed { kind: PA_TGS_REQ, bytes: self.proof(granting, &request)? };
+        let proof = TypedData { kind: PA_TGS_REQ, bytes: self.proof(granting, &request)? };
         let answer = self.transport.send(&service.realm, &request.write(TGS_REQ, &[proof])).await?;
         let reply = self.reply(&answer, TGS_REQ, client, service)?;
         let plain = reply.encrypted.open(key, Usage::TgsReply).ok_or_else(|| mismatch(service, "key"))?;
@@ -168,7 +168,7 @@ impl Kdcs {
         let key = &granting.key;
         let authenticator = Authenticator {
             client: granting.client.clone(),
-            checksum: Some(Typed { kind: key.enctype().checksum_type(), bytes: key.checksum(Usage::TgsChecksum, &request.body()) }),
+            checksum: Some(TypedData { kind: key.enctype().checksum_type(), bytes: key.checksum(Usage::TgsChecksum, &request.body()) }),
             time: moment(self.clock.now_ms()),
             subkey: None,
             sequence: None,
@@ -208,6 +208,6 @@ fn mismatch(service: &Principal, what: &str) -> Error {
     Error::new(format!("the answer to the request for {service} has the wrong {what}; check that krb5.conf names the realm's real KDC"))
 }
 
-fn endless(service: &Principal) -> Error {
+fn too_many_hops(service: &Principal) -> Error {
     Error::new(format!("the referral path to {service} leads through more than {MAX_HOPS} realms; set its realm in [domain_realm] and [capaths]"))
 }

@@ -10,15 +10,15 @@ use tokio::net::{TcpStream, UdpSocket};
 /// Active Directory's largest tickets have 64 KiB.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
-/// Resends `request` after each `patience` without a response.
-pub(super) async fn by_udp(address: SocketAddr, request: &[u8], patience: Duration) -> io::Result<Vec<u8>> {
+/// Resends `request` after each `resend_interval` without a response.
+pub(super) async fn by_udp(address: SocketAddr, request: &[u8], resend_interval: Duration) -> io::Result<Vec<u8>> {
     let any = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind(SocketAddr::new(any, 0)).await?;
     socket.connect(address).await?;
     let mut answer = vec![0; 1 << 16];
     loop {
         socket.send(request).await?;
-        if let Ok(len) = tokio::time::timeout(patience, socket.recv(&mut answer)).await {
+        if let Ok(len) = tokio::time::timeout(resend_interval, socket.recv(&mut answer)).await {
             answer.truncate(len?);
             return Ok(answer);
         }

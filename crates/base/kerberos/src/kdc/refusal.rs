@@ -34,7 +34,7 @@ pub(super) fn explain(error: &KrbError, client: &Principal, service: &Principal,
             format!("{kdc} has no key for {client} or {service} of an AES type that krb5.conf and the keytab allow; give both AES keys"),
         ),
         18 => (Kind::Other, format!("the account {client} is locked or disabled; ask the Kerberos administrator to unlock it")),
-        21 | 33 | 34 => (Kind::Passing, format!("{kdc} does not accept the request of {client} yet (error {}); try again", error.code)),
+        21 | 33 | 34 => (Kind::Transient, format!("{kdc} does not accept the request of {client} yet (error {}); try again", error.code)),
         23 => (Kind::Other, format!("the password of {client} has expired; change it with kpasswd")),
         PREAUTH_REQUIRED => {
             (Kind::Other, format!("{kdc} wants more than a password or a keytab from {client}; run kinit and use its cache"))

@@ -69,7 +69,7 @@ async fn a_refusal_names_its_cause() {
 }
 
 #[tokio::test]
-async fn a_silent_a_foreign_and_an_unavailable_kdc_are_passed_over() {
+async fn unresponsive_non_kerberos_and_unavailable_kdcs_are_skipped() {
     let kdc = with_ann();
     let (silent, unavailable) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), kdc.realm().error(29));
     let bad = [silent.local_addr().unwrap(), serve_udp(|_| b"HTTP/1.1 400".to_vec()).await, serve_udp(move |_| unavailable.clone()).await];
@@ -96,7 +96,7 @@ async fn a_reply_that_is_too_big_for_udp_comes_by_tcp() {
 }
 
 #[tokio::test]
-async fn a_recorded_reply_is_refused() {
+async fn replayed_kdc_reply_is_rejected() {
     let (kdc, mut recorded) = (with_ann(), None);
     let replayer = serve_udp(move |request| {
         let answer = kdc.realm().answer(request);
@@ -126,7 +126,7 @@ async fn a_reply_for_another_service_or_client_is_refused() {
 }
 
 #[tokio::test]
-async fn a_kdc_that_cannot_refer_is_asked_again_without_that_option() {
+async fn request_is_retried_without_canonicalize() {
     for refuses in [true, false] {
         let kdc = with_ann();
         let (service, granting) = (kdc.add("kafka/b1", "q"), log_in(&client("", &[&kdc]), "ann").await.unwrap());
@@ -190,7 +190,7 @@ async fn dns_names_the_kdc_of_a_realm_that_the_file_lacks() {
 }
 
 #[test]
-fn records_come_by_priority_and_a_circle_of_pointers_is_refused() {
+fn srv_records_are_sorted_and_pointer_loops_rejected() {
     let query = b"\0\0\x01\0\0\x01\0\0\0\0\0\0\x01a\0\0\x21\0\x01";
     let answer = srv_answer(query, &[(9, b"\x01x\xc0\x0c", 1), (0, b"\0", 0), (1, b"\x01y\0", 2)]);
     assert_eq!(dns::parse(&answer).unwrap(), [("y".to_owned(), 2), ("x.a".to_owned(), 1)]);

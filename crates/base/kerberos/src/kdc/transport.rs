@@ -16,15 +16,15 @@ use tokio::time::{Instant, timeout};
 use super::{dns, net};
 use crate::asn1::Value;
 use crate::config::Config;
-use crate::error::{Error, Kind, some_of};
+use crate::error::{Error, Kind, first_few};
 use crate::messages::{AS_REQ, KrbError, TGS_REQ};
 
 const PORT: u16 = 88;
 const HEAD_START: Duration = Duration::from_secs(1);
 /// No further address is tried after this time.
-const LAST_START: Duration = Duration::from_secs(20);
+const ATTEMPT_CUTOFF: Duration = Duration::from_secs(20);
 /// How long a failure is cached for the requests that were queued behind it.
-const FAILURE_LASTS: Duration = Duration::from_millis(500);
+const FAILURE_TTL: Duration = Duration::from_millis(500);
 
 const SERVICE_UNAVAILABLE: i64 = 29;
 const RESPONSE_TOO_BIG: i64 = 52;
@@ -48,7 +48,7 @@ enum Outcome {
 
 /// How the last request to a realm ended.
 #[derive(Clone)]
-enum Last {
+enum LastResult {
     AnsweredBy(Step),
     Failed(Instant, Error),
 }
@@ -56,7 +56,7 @@ enum Last {
 pub(crate) struct Transport {
     config: Arc<Config>,
     pub(super) name_servers: Box<dyn Fn() -> Vec<SocketAddr> + Send + Sync>,
-    last: Mutex<HashMap<String, Last>>,
+    last: Mutex<HashMap<String, LastResult>>,
 }
 
 impl Transport {
@@ -69,9 +69,9 @@ impl Transport {
         let is_short = request.len() <= self.config.udp_preference_limit;
         let last = self.last.lock().get(realm).cloned();
         let proven = match last {
-            Some(Last::Failed(at, error)) if at.elapsed() < FAILURE_LASTS => return Err(error),
-            Some(Last::AnsweredBy(Step::Ask(address, _))) if !is_short => Some(Step::Ask(address, Protocol::Tcp)),
-            Some(Last::AnsweredBy(step)) => Some(step),
+            Some(LastResult::Failed(at, error)) if at.elapsed() < FAILURE_TTL => return Err(error),
+            Some(LastResult::AnsweredBy(Step::Ask(address, _))) if !is_short => Some(Step::Ask(address, Protocol::Tcp)),
+            Some(LastResult::AnsweredBy(step)) => Some(step),
             _ => None,
         };
         let protocols = if is_short { [Protocol::Udp, Protocol::Tcp] } else { [Protocol::Tcp, Protocol::Udp] };
@@ -80,7 +80,7 @@ impl Transport {
             Err(error) => Err(error),
         };
         let last =
-            result.as_ref().map_or_else(|error| Last::Failed(Instant::now(), error.clone()), |(step, _)| Last::AnsweredBy(step.clone()));
+            result.as_ref().map_or_else(|error| LastResult::Failed(Instant::now(), error.clone()), |(step, _)| LastResult::AnsweredBy(step.clone()));
         self.last.lock().insert(realm.to_owned(), last);
         result.map(|(_, answer)| answer)
     }
@@ -97,7 +97,7 @@ impl Transport {
             cause.1 = format!("DNS has no SRV record _kerberos._tcp.{realm}");
             for (service, offered) in [("_tcp", &protocols[..]), ("_udp", &[Protocol::Udp])] {
                 let Some(found) = dns::services(&name_servers, &format!("_kerberos.{service}.{realm}")).await else {
-                    cause = (Kind::Passing, "no name server answers".to_owned());
+                    cause = (Kind::Transient, "no name server answers".to_owned());
                     break;
                 };
                 let ways =
@@ -119,12 +119,12 @@ impl Transport {
         let (began, limit) = (Instant::now(), self.config.kdc_timeout);
         let (mut running, mut tried, mut failures) = (JoinSet::new(), Vec::new(), Vec::new());
         loop {
-            steps.retain(|step| !tried.contains(step) && began.elapsed() < LAST_START);
+            steps.retain(|step| !tried.contains(step) && began.elapsed() < ATTEMPT_CUTOFF);
             if let Some(step) = steps.pop_front() {
                 tried.push(step.clone());
-                let (request, patience) = (request.clone(), limit / self.config.max_retries);
+                let (request, max_wait) = (request.clone(), limit / self.config.max_retries);
                 running.spawn(async move {
-                    let outcome = timeout(limit, take(&step, &request, patience)).await;
+                    let outcome = timeout(limit, take(&step, &request, max_wait)).await;
                     (step, outcome.unwrap_or_else(|_| Err(io::Error::other(format!("no answer in {limit:?}")))))
                 });
             }
@@ -141,9 +141,9 @@ impl Transport {
             }
         }
         failures.dedup();
-        let (failures, origin) = (some_of(&failures), self.config.origin());
+        let (failures, origin) = (first_few(&failures), self.config.origin());
         Err(Error::of(
-            Kind::Passing,
+            Kind::Transient,
             &format!("no KDC of {realm} is reachable: tried {failures}; check the network and the kdc in {origin}"),
         ))
     }
@@ -173,7 +173,7 @@ fn step(entry: &str, protocol: Protocol) -> Option<Step> {
     Some(Step::Resolve(host.trim_matches(['[', ']']).to_owned(), port, protocol))
 }
 
-async fn take(step: &Step, request: &[u8], patience: Duration) -> io::Result<Outcome> {
+async fn take(step: &Step, request: &[u8], max_wait: Duration) -> io::Result<Outcome> {
     let code = |answer: &[u8]| KrbError::read(answer).map(|error| error.code);
     let answer = match *step {
         Step::Resolve(ref host, port, protocol) => {
@@ -181,7 +181,7 @@ async fn take(step: &Step, request: &[u8], patience: Duration) -> io::Result<Out
             return Ok(Outcome::Addresses(addresses.map(|address| Step::Ask(address, protocol)).collect()));
         }
         Step::Ask(address, Protocol::Tcp) => net::by_tcp(address, request, 4).await?,
-        Step::Ask(address, Protocol::Udp) => match net::by_udp(address, request, patience).await? {
+        Step::Ask(address, Protocol::Udp) => match net::by_udp(address, request, max_wait).await? {
             answer if code(&answer) == Some(RESPONSE_TOO_BIG) => net::by_tcp(address, request, 4).await?,
             answer => answer,
         },

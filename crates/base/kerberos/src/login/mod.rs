@@ -75,12 +75,12 @@ struct Shared {
     kdcs: Kdcs,
     state: Mutex<State>,
     /// Held while a KDC is asked, so that many connections cause one request.
-    turn: tokio::sync::Mutex<()>,
+    kdc_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
 struct State {
-    tickets: HashMap<Purpose, Held>,
+    tickets: HashMap<TicketKind, CachedTicket>,
     /// For the index of a source: the error of its wrong secret, and when it may be tried again.
     refused: HashMap<usize, (Error, u64)>,
     /// Ends its task when the last clone of the login is dropped.
@@ -88,12 +88,12 @@ struct State {
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-enum Purpose {
+enum TicketKind {
     Granting,
     Service { service: String, host: String },
 }
 
-struct Held {
+struct CachedTicket {
     ticket: Credential,
     due_ms: i64,
 }
@@ -112,17 +112,17 @@ impl Login {
 
     pub(crate) fn with_clock(config: Arc<Config>, sources: Vec<Source>, refresh: Refresh, clock: Arc<dyn Clock>) -> Login {
         let kdcs = Kdcs::new(config.clone(), clock.clone());
-        Login(Arc::new(Shared { config, sources, refresh, clock, kdcs, state: Mutex::default(), turn: tokio::sync::Mutex::new(()) }))
+        Login(Arc::new(Shared { config, sources, refresh, clock, kdcs, state: Mutex::default(), kdc_lock: tokio::sync::Mutex::new(()) }))
     }
 
     /// Logs in if that is due, and returns the client's name.
     pub fn principal(&self) -> Pending<'_, Principal> {
-        Box::pin(async { Ok(self.ticket(&Purpose::Granting).await?.client) })
+        Box::pin(async { Ok(self.ticket(&TicketKind::Granting).await?.client) })
     }
 
     /// Returns a ticket for `service/host`, and logs in first if that is due.
     pub fn service_ticket<'a>(&'a self, service: &'a str, host: &'a str) -> Pending<'a, Credential> {
-        let purpose = Purpose::Service { service: service.to_owned(), host: host.trim_end_matches('.').to_ascii_lowercase() };
+        let purpose = TicketKind::Service { service: service.to_owned(), host: host.trim_end_matches('.').to_ascii_lowercase() };
         Box::pin(async move { self.ticket(&purpose).await })
     }
 
@@ -135,20 +135,20 @@ impl Login {
         self.0.state.lock()
     }
 
-    fn ticket<'a>(&'a self, purpose: &'a Purpose) -> Pending<'a, Credential> {
+    fn ticket<'a>(&'a self, purpose: &'a TicketKind) -> Pending<'a, Credential> {
         Box::pin(async move {
             let old = match self.claim(purpose) {
                 Ok(ticket) => return Ok(ticket),
                 Err(old) => old,
             };
-            let _turn = self.0.turn.lock().await;
+            let _turn = self.0.kdc_lock.lock().await;
             self.replace(purpose, old).await
         })
     }
 
     /// Returns the cached ticket, or `Err` with the old one if the caller must refresh it. Others
     /// keep using the old one for a while, even if the caller is cancelled.
-    fn claim(&self, purpose: &Purpose) -> Result<Credential, Option<Box<Credential>>> {
+    fn claim(&self, purpose: &TicketKind) -> Result<Credential, Option<Box<Credential>>> {
         let (now_ms, mut state) = (self.0.clock.now_ms(), self.state());
         let held = state.tickets.get_mut(purpose).filter(|held| now_ms < held.ticket.times.end * 1000).ok_or(None)?;
         if now_ms < held.due_ms {
@@ -168,8 +168,8 @@ impl Login {
         self.0.refresh.min_time_before_relogin.as_millis().min(u32::MAX.into()) as i64
     }
 
-    /// Fetches a new ticket. The caller must hold `turn`.
-    fn replace<'a>(&'a self, purpose: &'a Purpose, old: Option<Box<Credential>>) -> Pending<'a, Credential> {
+    /// Fetches a new ticket. The caller must hold `kdc_lock`.
+    fn replace<'a>(&'a self, purpose: &'a TicketKind, old: Option<Box<Credential>>) -> Pending<'a, Credential> {
         Box::pin(async move {
             // Without an old ticket, another caller may have got one in the meantime.
             let old = match old.map_or_else(|| self.claim(purpose), |old| Err(Some(old))) {
@@ -177,8 +177,8 @@ impl Login {
                 Err(old) => old,
             };
             let result = match purpose {
-                Purpose::Granting => self.log_in(old.as_deref(), None).await,
-                Purpose::Service { service, host } => self.fetch(service, host).await,
+                TicketKind::Granting => self.log_in(old.as_deref(), None).await,
+                TicketKind::Service { service, host } => self.fetch(service, host).await,
             };
             match (result, old.filter(|old| self.0.clock.now_ms() < old.times.end * 1000)) {
                 (Ok(ticket), _) => Ok(self.keep(purpose, ticket)),
@@ -191,13 +191,13 @@ impl Login {
         })
     }
 
-    fn keep(&self, purpose: &Purpose, ticket: Credential) -> Credential {
+    fn keep(&self, purpose: &TicketKind, ticket: Credential) -> Credential {
         let Refresh { window_factor, jitter, .. } = self.0.refresh;
         let chance = random::<1>().map_or(0.0, |[byte]| f64::from(byte) / 255.0);
         // Reserve the last 5% of the lifetime for the request and for clock skew.
         let part = (window_factor + jitter * chance).clamp(0.0, 0.95);
         let due_ms = ticket.times.start * 1000 + ((ticket.times.end - ticket.times.start) as f64 * 1000.0 * part) as i64;
-        let held = Held { ticket: ticket.clone(), due_ms: due_ms.max(self.next_attempt_ms(&ticket)) };
+        let held = CachedTicket { ticket: ticket.clone(), due_ms: due_ms.max(self.next_attempt_ms(&ticket)) };
         let (now, mut state) = (self.0.clock.now_ms() / 1000, self.state());
         // If the cache now belongs to another principal, drop the previous one's tickets.
         state.tickets.retain(|_, other| other.ticket.client == ticket.client && now < other.ticket.times.end);
@@ -211,13 +211,13 @@ impl Login {
     }
 
     async fn fetch(&self, service: &str, host: &str) -> Result<Credential, Error> {
-        let mut granting = self.replace(&Purpose::Granting, None).await?;
+        let mut granting = self.replace(&TicketKind::Granting, None).await?;
         let mut result = self.0.kdcs.service_ticket(&granting, service, host).await;
         if let Err(error) = &result
             && error.kind == Kind::StaleTicket
         {
             // The old ticket stays if there is no other, since only one realm may have refused it.
-            granting = self.keep(&Purpose::Granting, self.log_in(None, Some((&granting, error))).await?);
+            granting = self.keep(&TicketKind::Granting, self.log_in(None, Some((&granting, error))).await?);
             result = self.0.kdcs.service_ticket(&granting, service, host).await;
         }
         if result.as_ref().is_err_and(|error| error.kind == Kind::UnknownService)
@@ -278,7 +278,7 @@ async fn renew_in_time(shared: Weak<Shared>) {
         // Errors are logged while the ticket is valid, and later returned to the next connection.
         let _ = login.principal().await;
         let now_ms = login.0.clock.now_ms();
-        let due_ms = login.state().tickets.get(&Purpose::Granting).map_or(i64::MAX, |held| held.due_ms);
+        let due_ms = login.state().tickets.get(&TicketKind::Granting).map_or(i64::MAX, |held| held.due_ms);
         drop(login);
         let wait_ms = if due_ms < now_ms - 1000 { 60_000 } else { (due_ms - now_ms).clamp(100, 60_000) };
         tokio::time::sleep(Duration::from_millis(wait_ms as u64)).await;

@@ -9,19 +9,19 @@ use crate::error::has;
 const HOUR: i64 = 3_600_000;
 
 /// A KDC whose tickets last ten hours by a clock that the test moves.
-struct Site {
+struct Fixture {
     kdc: TestKdc,
     clock: Arc<ManualClock>,
     file: NamedTempFile,
 }
 
-impl Site {
-    fn new() -> Site {
+impl Fixture {
+    fn new() -> Fixture {
         let (kdc, clock) = (TestKdc::start("A"), Arc::new(ManualClock::new(1000 * HOUR)));
         kdc.realm().clock = clock.clone();
         kdc.add("ann", "p");
         kdc.add("kafka/b1", "q");
-        Site { kdc, clock, file: NamedTempFile::new().unwrap() }
+        Fixture { kdc, clock, file: NamedTempFile::new().unwrap() }
     }
 
     fn login(&self, sources: Vec<Source>) -> Login {
@@ -51,7 +51,7 @@ async fn ticket(login: &Login) -> Result<Credential, Error> {
 
 #[tokio::test]
 async fn many_connections_share_one_ticket_until_most_of_its_life_is_over() {
-    let site = Site::new();
+    let site = Fixture::new();
     let login = site.login(vec![site.password("p")]);
     let (one, other) = tokio::join!(ticket(&login), ticket(&login));
     assert_eq!((one.unwrap().ticket, site.requests()), (other.unwrap().ticket, 3));
@@ -67,8 +67,8 @@ async fn many_connections_share_one_ticket_until_most_of_its_life_is_over() {
 }
 
 #[tokio::test]
-async fn a_ticket_serves_to_its_end_while_the_kdc_refuses() {
-    let site = Site::new();
+async fn ticket_is_used_until_expiry_if_refresh_fails() {
+    let site = Fixture::new();
     let login = site.login(vec![site.password("p")]);
     let old = ticket(&login).await.unwrap();
     site.kdc.realm().accounts.clear();
@@ -82,7 +82,7 @@ async fn a_ticket_serves_to_its_end_while_the_kdc_refuses() {
 
 #[tokio::test]
 async fn a_wrong_password_is_presented_once_a_minute() {
-    let site = Site::new();
+    let site = Fixture::new();
     let login = site.login(vec![site.cache(), site.password("hunter2")]);
     for (pause_ms, requests) in [(0, 2), (30_000, 0), (30_000, 2)] {
         site.clock.advance(pause_ms);
@@ -97,7 +97,7 @@ async fn a_wrong_password_is_presented_once_a_minute() {
 
 #[tokio::test]
 async fn a_new_keytab_and_a_new_key_of_the_kdc_need_no_restart() {
-    let site = Site::new();
+    let site = Fixture::new();
     std::fs::write(&site.file, site.kdc.keytab(&["ann"])).unwrap();
     let keytab = Keytab::open(site.file.path().to_str().unwrap()).unwrap();
     let login = site.login(vec![Source::Keytab { principal: site.kdc.add("ann", "new"), keytab }]);
@@ -111,7 +111,7 @@ async fn a_new_keytab_and_a_new_key_of_the_kdc_need_no_restart() {
 
 #[tokio::test]
 async fn a_cached_ticket_that_the_kdc_refuses_gives_way_to_the_next_source() {
-    let site = Site::new();
+    let site = Fixture::new();
     site.kinit("ann");
     site.kdc.add("krbtgt/A", "new");
     has(ticket(&site.login(vec![site.cache()])).await.unwrap_err(), "no longer takes the ticket of ann@A (error 31); run kinit");
@@ -119,8 +119,8 @@ async fn a_cached_ticket_that_the_kdc_refuses_gives_way_to_the_next_source() {
 }
 
 #[tokio::test]
-async fn an_expired_cache_asks_for_kinit_and_the_next_user_gets_no_ticket_of_the_last() {
-    let site = Site::new();
+async fn expired_cache_needs_kinit_and_tickets_do_not_leak_between_users() {
+    let site = Fixture::new();
     let login = site.login(vec![site.cache()]);
     site.kinit("ann");
     ticket(&login).await.unwrap();
@@ -136,7 +136,7 @@ async fn an_expired_cache_asks_for_kinit_and_the_next_user_gets_no_ticket_of_the
 
 #[tokio::test]
 async fn an_idle_login_renews_its_ticket_and_leaves_the_cache_alone() {
-    let site = Site::new();
+    let site = Fixture::new();
     let login = site.login(vec![site.cache()]);
     site.kinit("ann");
     let before = std::fs::read(&site.file).unwrap();
@@ -144,7 +144,7 @@ async fn an_idle_login_renews_its_ticket_and_leaves_the_cache_alone() {
     // The renewing task first runs when this one waits.
     site.clock.advance(9 * HOUR);
     let renewed = async {
-        while login.state().tickets[&Purpose::Granting].ticket.times.end * 1000 < 1019 * HOUR {
+        while login.state().tickets[&TicketKind::Granting].ticket.times.end * 1000 < 1019 * HOUR {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };

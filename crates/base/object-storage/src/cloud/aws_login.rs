@@ -8,9 +8,9 @@ use ottla_security::internal::{AwsCredentials, AwsSource, Lease, Renewing, Serve
 use ottla_security::secret::Secret;
 use ottla_wire::common::properties;
 
-use super::tokens::{METADATA_SERVICE, ask_locally, json, lease, read_file};
+use super::tokens::{METADATA_SERVICE, send_without_proxy, json, lease, read_file};
 use crate::error::{Result, denied, excerpt};
-use crate::settings::{ASK_FOR_ROLE, Settings};
+use crate::settings::{ROLE_HINT, Settings};
 
 const KEYS: [&str; 3] = ["aws.access.key.id", "aws.secret.access.key", "aws.session.token"];
 const CLASS: &str = "aws.credentials.provider.class";
@@ -69,7 +69,7 @@ impl AwsLogin {
         Ok(AwsLogin::of(match class {
             "DefaultCredentialsProvider" => among(
                 &[AwsSource::Variables, AwsSource::JavaOptions, AwsSource::Profile],
-                &format!("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; {ASK_FOR_ROLE}"),
+                &format!("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; {ROLE_HINT}"),
             ),
             "EnvironmentVariableCredentialsProvider" => among(&[AwsSource::Variables], "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
             "SystemPropertyCredentialsProvider" => among(&[AwsSource::JavaOptions], "-Daws.accessKeyId and -Daws.secretAccessKey"),
@@ -80,7 +80,7 @@ impl AwsLogin {
             "AnonymousCredentialsProvider" => Source::Anonymous,
             other => {
                 return Err(
-                    settings.wrong(CLASS, &format!("ottla does not have {}; remove it and set keys; {ASK_FOR_ROLE}", excerpt(other)))
+                    settings.wrong(CLASS, &format!("ottla does not have {}; remove it and set keys; {ROLE_HINT}", excerpt(other)))
                 );
             }
         }))
@@ -124,7 +124,7 @@ async fn of_container() -> Result<AwsCredentials, String> {
     if let Some(token) = of_file.or(variable("AWS_CONTAINER_AUTHORIZATION_TOKEN")) {
         request = request.header("authorization", token);
     }
-    of_response(&ask_locally(request).await?)
+    of_response(&send_without_proxy(request).await?)
 }
 
 /// The token and the keys must not cross a network in the clear.
@@ -145,12 +145,12 @@ async fn of_instance(named: Option<String>) -> Result<AwsCredentials, String> {
     let service = named.or(variable("AWS_EC2_METADATA_SERVICE_ENDPOINT")).unwrap_or_else(|| METADATA_SERVICE.to_owned());
     let service = service.trim_end_matches('/');
     let session = Request::put(format!("{service}/latest/api/token")).header("x-aws-ec2-metadata-token-ttl-seconds", "60");
-    let token = ask_locally(session.header("content-length", "0")).await?;
+    let token = send_without_proxy(session.header("content-length", "0")).await?;
     let request = |role: &str| {
         Request::get(format!("{service}/latest/meta-data/iam/security-credentials/{role}")).header("x-aws-ec2-metadata-token", token.trim())
     };
-    let role = ask_locally(request("")).await?;
-    of_response(&ask_locally(request(role.trim())).await?)
+    let role = send_without_proxy(request("")).await?;
+    of_response(&send_without_proxy(request(role.trim())).await?)
 }
 
 fn of_response(text: &str) -> Result<AwsCredentials, String> {
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plain_http_leads_only_to_an_agent() {
+    fn plain_http_is_allowed_only_for_container_agents() {
         assert!(is_agent("http://[::1]:80/keys") && is_agent("https://agent.invalid/keys"));
         assert!(!is_agent("http://agent.invalid/keys") && !is_agent("http://localhost@agent.invalid/"));
     }

@@ -8,15 +8,15 @@ use hyper::Request;
 use object_store::StaticCredentialProvider;
 use object_store::azure::{AzureAccessKey, AzureAuthorizer, AzureCredential, MicrosoftAzureBuilder, split_sas};
 use object_store::client::HttpRequest;
-use ottla_security::internal::http_client::Way;
+use ottla_security::internal::http_client::ProxyMode;
 use ottla_security::internal::{Lease, Renewing, variable};
 
 use super::hashes::add_md5;
-use super::tokens::{METADATA_SERVICE, access_token, ask_locally, form, post_form, read_file};
+use super::tokens::{METADATA_SERVICE, access_token, send_without_proxy, form, post_form, read_file};
 use super::transport::{Connection, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, PART_BYTES};
 use crate::error::{Result, denied, invalid};
-use crate::settings::{ASK_FOR_ROLE, Settings};
+use crate::settings::{ROLE_HINT, Settings};
 
 const ACCOUNT: &str = "azure.account.name";
 const KEY: &str = "azure.account.key";
@@ -44,7 +44,7 @@ enum Issuer {
 struct Azure {
     account: String,
     login: Login,
-    way: Way,
+    way: ProxyMode,
     token: Renewing<String>,
 }
 
@@ -122,7 +122,7 @@ fn login(settings: &mut Settings) -> Result<Login> {
     }
     if !settings.wants_role()? {
         let variables = "AZURE_STORAGE_KEY, AZURE_STORAGE_SAS_TOKEN or AZURE_STORAGE_CONNECTION_STRING";
-        let lack = || invalid(format!("there are no Azure credentials: set {variables}; {ASK_FOR_ROLE}"));
+        let lack = || invalid(format!("there are no Azure credentials: set {variables}; {ROLE_HINT}"));
         return Ok(Login::Token(Issuer::Secret(variable("AZURE_CLIENT_SECRET").ok_or_else(lack)?)));
     }
     let named = settings.endpoint("credentials.endpoint")?.map(Issuer::Instance);
@@ -142,11 +142,11 @@ impl Azure {
             }
             Issuer::Instance(service) => {
                 let url = format!("{}/metadata/identity/oauth2/token?{}", service.trim_end_matches('/'), identity_query("2018-02-01"));
-                ask_locally(Request::get(url).header("metadata", "true")).await?
+                send_without_proxy(Request::get(url).header("metadata", "true")).await?
             }
             Issuer::Host(url, header) => {
                 let url = format!("{url}?{}", identity_query("2019-08-01"));
-                ask_locally(Request::get(url).header("x-identity-header", header)).await?
+                send_without_proxy(Request::get(url).header("x-identity-header", header)).await?
             }
         };
         access_token(&response, now_ms)

@@ -9,16 +9,16 @@ use hyper::header::AUTHORIZATION;
 use object_store::StaticCredentialProvider;
 use object_store::client::HttpRequest;
 use object_store::gcp::{GcpCredential, GcpSigningCredential, GoogleCloudStorageBuilder};
-use ottla_security::internal::http_client::Way;
+use ottla_security::internal::http_client::ProxyMode;
 use ottla_security::internal::{Lease, Renewing, sign_jwt, variable};
 use serde_json::Value;
 
 use super::hashes::add_md5;
-use super::tokens::{self, METADATA_SERVICE, access_token, ask_locally, lease, post_form, read_file};
+use super::tokens::{self, METADATA_SERVICE, access_token, send_without_proxy, lease, post_form, read_file};
 use super::transport::{Connection, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES};
 use crate::error::{Result, denied, excerpt, invalid};
-use crate::settings::{ASK_FOR_ROLE, Settings};
+use crate::settings::{ROLE_HINT, Settings};
 
 const JSON: &str = "gcs.credentials.json";
 const PATH: &str = "gcs.credentials.path";
@@ -37,7 +37,7 @@ enum Source {
 struct Gcs {
     /// Without one, requests are anonymous.
     source: Option<Source>,
-    way: Way,
+    way: ProxyMode,
     token: Renewing<String>,
 }
 
@@ -90,7 +90,7 @@ fn source(settings: &mut Settings, is_emulator: bool) -> Result<Option<Source>> 
     }
     // Google's default credential chain ends with the instance role, so it opts in too.
     if !wants_role && wants_default.is_none() {
-        return Err(invalid(format!("there are no Google credentials: set GOOGLE_APPLICATION_CREDENTIALS; {ASK_FOR_ROLE}")));
+        return Err(invalid(format!("there are no Google credentials: set GOOGLE_APPLICATION_CREDENTIALS; {ROLE_HINT}")));
     }
     settings.fall_back("credentials.endpoint", "GCE_METADATA_HOST", variable("GCE_METADATA_HOST").map(with_scheme))?;
     Ok(Some(Source::Instance(settings.endpoint("credentials.endpoint")?.unwrap_or_else(|| METADATA_SERVICE.to_owned()))))
@@ -102,7 +102,7 @@ fn parse(text: &str) -> Result<Value, String> {
         Some("service_account") => &["client_email", "private_key"],
         Some("authorized_user") => &["client_id", "client_secret", "refresh_token"],
         Some(other) => {
-            return Err(format!("the type {} is not supported: use the key of a service account; {ASK_FOR_ROLE}", excerpt(other)));
+            return Err(format!("the type {} is not supported: use the key of a service account; {ROLE_HINT}", excerpt(other)));
         }
         None if json["access_token"].is_string() => &[],
         None => &["type"],
@@ -120,7 +120,7 @@ impl Gcs {
             Source::File(path) => parse(&read_file(path)?)?,
             Source::Instance(service) => {
                 let request = Request::get(format!("{service}/computeMetadata/v1/instance/service-accounts/default/token"));
-                return access_token(&ask_locally(request.header("metadata-flavor", "Google")).await?, now_ms);
+                return access_token(&send_without_proxy(request.header("metadata-flavor", "Google")).await?, now_ms);
             }
         };
         let field = |name: &'static str| json[name].as_str().unwrap_or_default();

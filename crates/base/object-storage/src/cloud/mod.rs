@@ -66,13 +66,13 @@ impl Cloud {
                 let meta = found.meta.clone();
                 Ok((found.bytes().await.map_err(failure)?, meta))
             }
-            Err(error) => Err(self.judge(key, failure(error)).await),
+            Err(error) => Err(self.classify_404(key, failure(error)).await),
         }
     }
 
     /// A 404 without a code, as HEAD gets it, may also mean a missing bucket or another kind of
     /// server. A list tells them apart.
-    async fn judge(&self, key: &str, error: Error) -> Error {
+    async fn classify_404(&self, key: &str, error: Error) -> Error {
         if !error.answer().is_some_and(|answer| answer.status == 404 && answer.code.is_empty()) {
             return error;
         }
@@ -124,7 +124,7 @@ impl Store for Cloud {
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         match self.transport.get_range(key, range).await {
             Err(error) if error.answer().is_some_and(|answer| answer.status == 416) => Ok(Bytes::new()),
-            Err(error) => Err(self.judge(key, error).await),
+            Err(error) => Err(self.classify_404(key, error).await),
             read => read,
         }
     }
@@ -173,7 +173,7 @@ impl Store for Cloud {
     async fn delete(&self, key: &str) -> Result<()> {
         match self.transport.delete(key).await {
             Ok(()) => Ok(()),
-            Err(error) => Err(self.judge(key, error).await),
+            Err(error) => Err(self.classify_404(key, error).await),
         }
     }
 }

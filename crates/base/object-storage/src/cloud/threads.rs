@@ -12,7 +12,7 @@ use crate::error::{Result, unavailable};
 const CORES_PER_THREAD: usize = 4;
 
 /// Runs `work` on the dedicated threads. Dropping the future cancels it.
-pub(super) async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Result<T> {
+pub(super) async fn on_io_threads<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Result<T> {
     let mut task = JoinSet::new();
     task.spawn_on(work, &handle()?);
     task.join_next().await.expect("the set has a task").map_err(|error| unavailable(error.to_string()))

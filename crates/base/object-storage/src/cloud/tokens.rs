@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::Request;
 use hyper::http::request::Builder;
-use ottla_security::internal::http_client::{HttpClient, Limits, Way};
+use ottla_security::internal::http_client::{HttpClient, Limits, ProxyMode};
 use ottla_security::internal::{Lease, read_text};
 use serde_json::Value;
 use url::form_urlencoded::Serializer;
@@ -19,11 +19,11 @@ pub(super) const METADATA_SERVICE: &str = "http://169.254.169.254";
 const REREAD_MS: i64 = 1000;
 
 /// Sends a request without a proxy, which would see the credentials or obtain its own.
-pub(super) async fn ask_locally(request: Builder) -> Result<String, String> {
-    ask(Way::Direct, request, String::new()).await
+pub(super) async fn send_without_proxy(request: Builder) -> Result<String, String> {
+    ask(ProxyMode::Direct, request, String::new()).await
 }
 
-pub(super) async fn post_form(way: &Way, url: &str, fields: &[(&str, &str)]) -> Result<String, String> {
+pub(super) async fn post_form(way: &ProxyMode, url: &str, fields: &[(&str, &str)]) -> Result<String, String> {
     ask(way.clone(), Request::post(url).header("content-type", "application/x-www-form-urlencoded"), form(fields)).await
 }
 
@@ -31,7 +31,7 @@ pub(super) fn form(fields: &[(&str, &str)]) -> String {
     Serializer::new(String::new()).extend_pairs(fields).finish()
 }
 
-async fn ask(way: Way, request: Builder, body: String) -> Result<String, String> {
+async fn ask(way: ProxyMode, request: Builder, body: String) -> Result<String, String> {
     let request = request.body(Bytes::from(body)).map_err(|_| "the address or the token of the credentials' service is not valid")?;
     let place =
         format!("{}{}", request.uri().host().unwrap_or_default(), request.uri().port().map(|port| format!(":{port}")).unwrap_or_default());

@@ -15,7 +15,7 @@ use hyper::http::request::Builder;
 use hyper::{Method, Request, Response};
 use object_store::client::{self, HttpConnector, HttpRequest, HttpResponse, HttpService};
 use object_store::{ClientOptions, RetryConfig};
-use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits, Socks, Way};
+use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits, Socks, ProxyMode};
 use ottla_security::internal::xml_text;
 use ottla_security::secret::Secret;
 use ottla_security::tls::ClientTls;
@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::part_crcs::{self, PartCrcs};
 use super::threads;
 use crate::buffers::Buffer;
-use crate::error::{Answer, Error, ErrorKind, LATE_CONFLICT, Result, conflict, excerpt, invalid, not_found, too_large, unavailable};
+use crate::error::{ErrorResponse, Error, ErrorKind, LATE_CONFLICT, Result, conflict, excerpt, invalid, not_found, too_large, unavailable};
 use crate::settings::Settings;
 
 /// The limit of a response that is not an object.
@@ -36,7 +36,7 @@ const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 const MAX_PAUSE: Duration = Duration::from_secs(20);
 const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generation-match"];
 /// Error codes that are retriable with any status. The last four mean corruption in transit.
-const PASSING: &[&str] = &[
+const TRANSIENT_CODES: &[&str] = &[
     "RequestTimeout",
     "InternalError",
     "SlowDown",
@@ -50,7 +50,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 /// The proxy, TLS, timeout and retry settings for a server.
 pub struct Connection {
-    pub way: Way,
+    pub way: ProxyMode,
     /// `None` trusts the system's CAs.
     pub tls: Option<Arc<ClientTls>>,
     pub attempt_timeout: Duration,
@@ -64,11 +64,11 @@ pub struct Connection {
 
 impl Connection {
     pub(super) fn read(settings: &mut Settings) -> Result<Connection> {
-        let mut way = Way::OfEnvironment;
+        let mut way = ProxyMode::OfEnvironment;
         if let Some((host, port)) = settings.pair("proxy.host", "proxy.port")? {
             let port = port.parse().map_err(|_| settings.wrong("proxy.port", "expected a port"))?;
             let login = settings.pair("proxy.username", "proxy.password")?;
-            way = Way::Socks(Socks { host, port, login: login.map(|(user, password)| (Secret::new(user), Secret::new(password))) });
+            way = ProxyMode::Socks(Socks { host, port, login: login.map(|(user, password)| (Secret::new(user), Secret::new(password))) });
         }
         Ok(Connection {
             way,
@@ -125,7 +125,7 @@ struct Shared {
 }
 
 enum Failure {
-    MayPass(Error),
+    Transient(Error),
     Final(Error),
 }
 
@@ -189,7 +189,7 @@ impl Shared {
                     return Err(unavailable(LATE_CONFLICT));
                 }
                 Err(Failure::Final(error)) => return Err(error),
-                Err(Failure::MayPass(error)) => error,
+                Err(Failure::Transient(error)) => error,
             };
             let pause = pauses.spread(failures, &mut Random::from_entropy());
             if failures as usize >= retries || began.elapsed() + pause >= call_timeout {
@@ -204,7 +204,7 @@ impl Shared {
     async fn attempt_with_crc(self: &Arc<Self>, with_crc: &Request<Bytes>, usual: &Request<Bytes>) -> Result<Response<Bytes>, Failure> {
         match self.attempt(with_crc).await {
             Ok(response) if part_crcs::is_confirmed(with_crc, &response) => Ok(response),
-            Err(failure @ Failure::MayPass(_)) => Err(failure),
+            Err(failure @ Failure::Transient(_)) => Err(failure),
             // Only a success without the CRC shows that a refusal was about it.
             _ => self.attempt(usual).await.inspect(|_| self.part_crcs.give_up(&self.server)),
         }
@@ -213,7 +213,7 @@ impl Shared {
     async fn attempt(self: &Arc<Self>, request: &Request<Bytes>) -> Result<Response<Bytes>, Failure> {
         let signed = self.signed(request).await.map_err(Failure::Final)?;
         let (shared, request, limit) = (Arc::clone(self), request.clone(), self.connection.attempt_timeout);
-        let exchange = threads::aside(async move { shared.exchange(&request, signed).await });
+        let exchange = threads::on_io_threads(async move { shared.exchange(&request, signed).await });
         timeout(limit, exchange).await.map_err(|_| self.late(limit))?.map_err(Failure::Final)?
     }
 
@@ -282,7 +282,7 @@ impl Shared {
     }
 
     fn lost(&self, cause: &str) -> Failure {
-        Failure::MayPass(unavailable(format!("{}: {cause}; check the endpoint and the network", self.server)))
+        Failure::Transient(unavailable(format!("{}: {cause}; check the endpoint and the network", self.server)))
     }
 
     /// Only the code and the message are shown. Other elements repeat the request, with its token.
@@ -298,7 +298,7 @@ impl Shared {
         let is_conditional = CONDITIONS.iter().any(|name| request.headers().contains_key(*name));
         let is_write = [Method::PUT, Method::POST].contains(request.method());
         let is_list = request.extensions().get() == Some(&Expected::List);
-        let may_pass = matches!(status, 408 | 429 | 500 | 502..) || PASSING.contains(&code.as_str());
+        let may_pass = matches!(status, 408 | 429 | 500 | 502..) || TRANSIENT_CODES.contains(&code.as_str());
         let mut error = match (status, code.as_str(), self.dialect.advice(response)) {
             (304 | 412, ..) | (409, "BlobAlreadyExists", _) | (404, "NoSuchKey" | "BlobNotFound", _) if is_conditional => conflict(),
             (404, "NoSuchKey" | "BlobNotFound", _) if !is_write && !is_list => not_found(),
@@ -312,8 +312,8 @@ impl Shared {
             (300..=399, ..) => advised(ErrorKind::Unavailable, "redirects are not followed, so check the endpoint"),
             _ => advised(ErrorKind::Unavailable, "check the endpoint and the bucket"),
         };
-        error.answer = Some(Answer { status, code });
-        if may_pass { Failure::MayPass(error) } else { Failure::Final(error) }
+        error.answer = Some(ErrorResponse { status, code });
+        if may_pass { Failure::Transient(error) } else { Failure::Final(error) }
     }
 }
 

@@ -17,7 +17,7 @@ use crate::error::{Error, Result, conflict, denied, not_found, too_large, unavai
 use crate::store::{Condition, Object};
 
 /// The directory for temporary files and the lock. It also keeps the root from being empty.
-const WORK: &str = ".ottla-store";
+const WORK_DIR: &str = ".ottla-store";
 const LOST_AND_FOUND: &str = "lost+found";
 /// An unfinished file that has not grown for this long was left by a crash.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
@@ -27,19 +27,19 @@ const MAX_TRIES: usize = 100;
 pub(super) struct Root(pub(super) PathBuf);
 
 /// A temporary file, deleted on drop.
-pub(super) struct Unfinished {
+pub(super) struct TempFile {
     file: File,
     path: PathBuf,
 }
 
-impl Unfinished {
-    pub(super) fn append(mut self, data: &[u8]) -> Result<Unfinished> {
+impl TempFile {
+    pub(super) fn append(mut self, data: &[u8]) -> Result<TempFile> {
         self.file.write_all(data).map_err(failure)?;
         Ok(self)
     }
 }
 
-impl Drop for Unfinished {
+impl Drop for TempFile {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.path);
     }
@@ -47,14 +47,14 @@ impl Drop for Unfinished {
 
 impl Root {
     pub(super) fn create(&self) -> Result<()> {
-        let work = self.0.join(WORK);
+        let work = self.0.join(WORK_DIR);
         let missing = work.ancestors().take_while(|folder| !folder.exists()).count();
         fs::create_dir_all(&work).and_then(|()| work.ancestors().skip(1).take(missing).try_for_each(sync)).map_err(failure)
     }
 
     /// Fails if the directory is missing or empty, as a mount point without its file system is.
     pub(super) fn check(&self) -> Result<()> {
-        if self.0.join(WORK).is_dir() {
+        if self.0.join(WORK_DIR).is_dir() {
             return Ok(());
         }
         let state = match if_present(fs::read_dir(&self.0))?.map(|all| all.flatten().any(|entry| entry.file_name() != LOST_AND_FOUND)) {
@@ -88,15 +88,15 @@ impl Root {
     /// Returns the work directory, creating it in a store that another program wrote.
     fn work_folder(&self) -> Result<PathBuf> {
         self.check()?;
-        let work = self.0.join(WORK);
+        let work = self.0.join(WORK_DIR);
         make_folder(&work).map_err(failure)?;
         Ok(work)
     }
 
-    pub(super) fn begin(&self) -> Result<Unfinished> {
+    pub(super) fn begin(&self) -> Result<TempFile> {
         let work = self.work_folder()?;
         let path = work.join(format!("{}.tmp", crate::unique()));
-        let unfinished = Unfinished { file: File::create_new(&path).map_err(failure)?, path };
+        let unfinished = TempFile { file: File::create_new(&path).map_err(failure)?, path };
         // The clock of a file server may differ from ours.
         let now = unfinished.file.metadata().and_then(|metadata| metadata.modified()).map_err(failure)?;
         for entry in fs::read_dir(work).map_err(failure)?.flatten() {
@@ -108,7 +108,7 @@ impl Root {
         Ok(unfinished)
     }
 
-    pub(super) fn finish(&self, unfinished: &Unfinished, key: &str, condition: Option<Condition>) -> Result<()> {
+    pub(super) fn finish(&self, unfinished: &TempFile, key: &str, condition: Option<Condition>) -> Result<()> {
         unfinished.file.sync_all().map_err(failure)?;
         let _lock = condition.map(|condition| self.lock_if(key, &condition)).transpose()?;
         let folders: Vec<PathBuf> = self.folders_of(key).collect();
@@ -127,7 +127,7 @@ impl Root {
 
     /// Returns the lock that all conditional writers of all processes take.
     fn lock_if(&self, key: &str, condition: &Condition) -> Result<File> {
-        let lock = File::options().append(true).create(true).open(self.0.join(WORK).join("lock")).map_err(failure)?;
+        let lock = File::options().append(true).create(true).open(self.0.join(WORK_DIR).join("lock")).map_err(failure)?;
         lock.lock().map_err(failure)?;
         let end = if matches!(condition, Condition::Absent) { 0 } else { u64::MAX };
         let current = match self.read(key, 0..end, u64::MAX, Buffer::default()) {
@@ -184,7 +184,7 @@ impl Root {
             let entry = entry.map_err(failure)?;
             if let Ok(name) = entry.file_name().into_string()
                 && name.starts_with(beginning)
-                && ![WORK, LOST_AND_FOUND].contains(&name.as_str())
+                && ![WORK_DIR, LOST_AND_FOUND].contains(&name.as_str())
                 && let Some(metadata) = if_present(fs::metadata(entry.path()))?
             {
                 entries.push((format!("{folder}{name}"), metadata));

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use self::files::{Root, Unfinished};
+use self::files::{Root, TempFile};
 use crate::buffers::Buffer;
 use crate::error::{Result, unavailable};
 use crate::store::{Condition, Object, Store, Tag, Version, Writer};
@@ -105,7 +105,7 @@ impl Store for Directory {
 struct FileWriter {
     store: Arc<Directory>,
     key: String,
-    file: Option<Unfinished>,
+    file: Option<TempFile>,
 }
 
 #[async_trait]

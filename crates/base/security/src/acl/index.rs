@@ -46,7 +46,7 @@ impl Index {
     pub(super) fn patterns_of(&self, resource: Resource<'_>) -> impl Iterator<Item = &Pattern> {
         let Resource { resource_type, name } = resource;
         let literal = |name: &str| self.literals.get(&resource_type)?.get(name);
-        let prefixes = self.prefixes.get(&resource_type).into_iter().flat_map(move |prefixes| prefixes.that_begin(name));
+        let prefixes = self.prefixes.get(&resource_type).into_iter().flat_map(move |prefixes| prefixes.prefixes_of(name));
         literal(name).into_iter().chain(prefixes).chain(literal(WILDCARD))
     }
 }
@@ -64,7 +64,7 @@ impl Patterns {
         self.by_name.get(name).map(Arc::as_ref)
     }
 
-    fn that_begin(&self, name: &str) -> impl Iterator<Item = &Pattern> {
+    fn prefixes_of(&self, name: &str) -> impl Iterator<Item = &Pattern> {
         self.lengths.range(..=name.len()).rev().filter_map(move |(length, _)| self.get(name.get(..*length)?))
     }
 

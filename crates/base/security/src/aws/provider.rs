@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::credentials::AwsCredentials;
 use super::profiles::Profiles;
-use super::source::{AwsSource, First, Role, Source};
+use super::source::{AwsSource, BaseSource, Role, Source};
 use super::sts::{Sts, StsOptions};
 use crate::command::runner::{self, Runner};
 use crate::renewal::{Fetching, Lease, Renewing};
@@ -15,7 +15,7 @@ use crate::text_file;
 /// Which AWS credentials to use.
 pub(crate) enum Identity {
     /// The default chain: environment variables, then the default profile.
-    Usual,
+    DefaultChain,
     /// The first configured source among these, and the error to return if there is none.
     Among(&'static [AwsSource], String),
     Profile(String),
@@ -43,7 +43,7 @@ impl ServerCredentials {
     /// Uses the default credential chain. Credentials are loaded on first use.
     pub fn usual() -> ServerCredentials {
         let sts = StsOptions { region: None, uses_fips: false, max_retries: 3, max_backoff: Duration::from_secs(2) };
-        ServerCredentials(Provider { runner: None, ..Provider::new(Identity::Usual, sts, false, Duration::ZERO) })
+        ServerCredentials(Provider { runner: None, ..Provider::new(Identity::DefaultChain, sts, false, Duration::ZERO) })
     }
 
     /// Uses only these credential sources. `lack` is the error if none is configured.
@@ -86,11 +86,11 @@ impl Provider {
 
     fn source(&self, profiles: &Profiles) -> Result<Source, String> {
         match &self.identity {
-            Identity::Usual => Source::usual(profiles),
+            Identity::DefaultChain => Source::usual(profiles),
             Identity::Among(places, lack) => Source::first_of(places, profiles)?.ok_or_else(|| lack.clone()),
             Identity::Profile(name) => Source::of_profile(profiles, name),
             Identity::Role { role, keys } => {
-                let mut source = keys.clone().map_or_else(|| Source::usual(profiles), |keys| Ok(First::Keys(keys).into()))?;
+                let mut source = keys.clone().map_or_else(|| Source::usual(profiles), |keys| Ok(BaseSource::Keys(keys).into()))?;
                 source.roles.push(role.clone());
                 Ok(source)
             }
@@ -102,9 +102,9 @@ impl Provider {
         let Source { first, roles } = self.source(&profiles)?;
         let sts = || Sts::new(&self.sts, &profiles, self.profile(), now_ms);
         let mut credentials = match &first {
-            First::Keys(keys) => keys.clone(),
-            First::Process(words) => self.run(words, now_ms).await.map_err(|problem| format!("credential_process: {problem}"))?,
-            First::WebIdentity { role, token_file } => {
+            BaseSource::Keys(keys) => keys.clone(),
+            BaseSource::Process(words) => self.run(words, now_ms).await.map_err(|problem| format!("credential_process: {problem}"))?,
+            BaseSource::WebIdentity { role, token_file } => {
                 sts()?.assume_role_with_web_identity(role, text_file::read(token_file)?.trim()).await?
             }
         };
@@ -121,7 +121,7 @@ impl Provider {
             // Renew at 80% of the lifetime, before connections re-authenticate at 85%.
             (Some(expires_at_ms), _) => now_ms.saturating_add(expires_at_ms.saturating_sub(now_ms) / 5 * 4),
             // Keys in a file may be temporary without saying so, and reading them costs little.
-            (None, First::Keys(_)) => now_ms,
+            (None, BaseSource::Keys(_)) => now_ms,
             (None, _) => i64::MAX,
         };
         Ok(Lease { renew_at_ms, expires_at_ms: credentials.expires_at_ms.unwrap_or(i64::MAX), value: credentials })

@@ -21,11 +21,11 @@ const EXPORT: &str = "credential_process = aws configure export-credentials --fo
 
 /// The base credentials, and the chain of roles to assume with them.
 pub(crate) struct Source {
-    pub(crate) first: First,
+    pub(crate) first: BaseSource,
     pub(crate) roles: Vec<Role>,
 }
 
-pub(crate) enum First {
+pub(crate) enum BaseSource {
     Keys(AwsCredentials),
     Process(Vec<String>),
     WebIdentity { role: Role, token_file: PathBuf },
@@ -39,8 +39,8 @@ pub(crate) struct Role {
     pub(crate) duration_seconds: Option<String>,
 }
 
-impl From<First> for Source {
-    fn from(first: First) -> Source {
+impl From<BaseSource> for Source {
+    fn from(first: BaseSource) -> Source {
         Source { first, roles: Vec::new() }
     }
 }
@@ -59,21 +59,21 @@ impl AwsSource {
         let java = java_properties::all().map_err(|error| error.0)?;
         let option = |name: &str| java.get(name).map(|option| option.value.clone()).filter(|value| !value.is_empty());
         let keys = match self {
-            AwsSource::Variables => keys_of_variables()?,
+            AwsSource::Variables => keys_from_env()?,
             AwsSource::JavaOptions => AwsCredentials::named(["aws.accessKeyId", "aws.secretAccessKey", "aws.sessionToken"], &option)?,
             AwsSource::WebIdentity => {
                 let Some(token_file) = variable("AWS_WEB_IDENTITY_TOKEN_FILE") else { return Ok(None) };
                 let arn = variable("AWS_ROLE_ARN").ok_or("AWS_WEB_IDENTITY_TOKEN_FILE is set without AWS_ROLE_ARN: set both")?;
                 let session_name = variable("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| SESSION_NAME.to_owned());
                 let role = Role { arn, session_name, external_id: None, duration_seconds: None };
-                return Ok(Some(First::WebIdentity { role, token_file: token_file.into() }.into()));
+                return Ok(Some(BaseSource::WebIdentity { role, token_file: token_file.into() }.into()));
             }
             AwsSource::Profile => {
                 let usual = profiles.get("default").is_some_and(has_credentials).then(|| "default".to_owned());
                 return profiles::chosen_by_environment().or(usual).map(|name| Source::of_profile(profiles, &name)).transpose();
             }
         };
-        Ok(keys.map(|keys| First::Keys(keys).into()))
+        Ok(keys.map(|keys| BaseSource::Keys(keys).into()))
     }
 }
 
@@ -104,38 +104,38 @@ impl Source {
         for _ in 0..MAX_CHAIN {
             let profile = profiles.get(&name).ok_or_else(|| format!("there is no AWS profile {} in {}", quote(&name), profiles.files))?;
             match step(&name, profile, &mut roles).map_err(|problem| format!("the AWS profile {}: {problem}", quote(&name)))? {
-                Step::End(first) => return Ok(Source { first, roles: roles.into_iter().rev().collect() }),
-                Step::Next(source) => name = source,
+                ChainStep::End(first) => return Ok(Source { first, roles: roles.into_iter().rev().collect() }),
+                ChainStep::Next(source) => name = source,
             }
         }
         Err(format!("the source_profile of the AWS profile {} leads in a circle, or through over {MAX_CHAIN} profiles", quote(&name)))
     }
 }
 
-enum Step {
-    End(First),
+enum ChainStep {
+    End(BaseSource),
     /// The name of the source profile.
     Next(String),
 }
 
 /// Reads one profile of a chain, and adds its role to `roles`.
-fn step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<Step, String> {
+fn step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<ChainStep, String> {
     let value = |key: &str| profiles::value(profile, key);
     let unsupported = |what: &str| format!("{what} is not supported: use another profile with {EXPORT} --profile {}", name.escape_debug());
     let keys = || AwsCredentials::named(["aws_access_key_id", "aws_secret_access_key", "aws_session_token"], &value);
     let Some(arn) = value("role_arn") else {
         if let Some(line) = value("credential_process") {
-            return Ok(Step::End(First::Process(split_command(&line).map_err(|problem| format!("credential_process: {problem}"))?)));
+            return Ok(ChainStep::End(BaseSource::Process(split_command(&line).map_err(|problem| format!("credential_process: {problem}"))?)));
         }
         // Static keys in an SSO profile are usually stale, and may belong to another identity.
-        if let Some(key) = BY_BROWSER.into_iter().find(|key| value(key).is_some()) {
+        if let Some(key) = SSO_KEYS.into_iter().find(|key| value(key).is_some()) {
             return Err(unsupported(&format!("the login of {key}")));
         }
-        let lack = match has_line_for_shell(profile) {
+        let lack = match has_shell_syntax(profile) {
             true => "its keys are written for a shell: remove export, set or $Env: before their names, and the quotes",
             false => "it has no credentials: add aws_access_key_id, role_arn or credential_process",
         };
-        return Ok(Step::End(First::Keys(keys()?.ok_or(lack)?)));
+        return Ok(ChainStep::End(BaseSource::Keys(keys()?.ok_or(lack)?)));
     };
     if value("mfa_serial").is_some() {
         return Err(unsupported("mfa_serial"));
@@ -143,34 +143,34 @@ fn step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<Step,
     let session_name = value("role_session_name").unwrap_or_else(|| SESSION_NAME.to_owned());
     let role = Role { arn, session_name, external_id: value("external_id"), duration_seconds: value("duration_seconds") };
     if let Some(token_file) = value("web_identity_token_file") {
-        return Ok(Step::End(First::WebIdentity { role, token_file: token_file.into() }));
+        return Ok(ChainStep::End(BaseSource::WebIdentity { role, token_file: token_file.into() }));
     }
     roles.push(role);
     let keys = match (value("source_profile"), value("credential_source")) {
-        (Some(source), None) if source != name => return Ok(Step::Next(source)),
+        (Some(source), None) if source != name => return Ok(ChainStep::Next(source)),
         (Some(_), None) => keys()?.ok_or("it is its own source_profile, but has no aws_access_key_id")?,
         (None, Some(source)) if source.eq_ignore_ascii_case("Environment") => {
-            keys_of_variables()?.ok_or("credential_source is Environment, but AWS_ACCESS_KEY_ID is not set")?
+            keys_from_env()?.ok_or("credential_source is Environment, but AWS_ACCESS_KEY_ID is not set")?
         }
         (None, Some(source)) => return Err(unsupported(&format!("the credential_source {}", quote(&source)))),
         _ => return Err("role_arn needs either source_profile or credential_source".to_owned()),
     };
-    Ok(Step::End(First::Keys(keys)))
+    Ok(ChainStep::End(BaseSource::Keys(keys)))
 }
 
 /// The settings of the logins that the AWS CLI does in a browser.
-const BY_BROWSER: [&str; 4] = ["sso_session", "sso_start_url", "sso_account_id", "login_session"];
+const SSO_KEYS: [&str; 4] = ["sso_session", "sso_start_url", "sso_account_id", "login_session"];
 
 fn has_credentials(profile: &AwsProfile) -> bool {
     let others = ["role_arn", "credential_process", "aws_access_key_id", "aws_secret_access_key"];
-    BY_BROWSER.iter().chain(&others).any(|key| profiles::value(profile, key).is_some()) || has_line_for_shell(profile)
+    SSO_KEYS.iter().chain(&others).any(|key| profiles::value(profile, key).is_some()) || has_shell_syntax(profile)
 }
 
 /// Detects shell `export` lines, which users paste from the AWS portal into a profile.
-fn has_line_for_shell(profile: &AwsProfile) -> bool {
+fn has_shell_syntax(profile: &AwsProfile) -> bool {
     profile.keys().filter_map(|key| key.strip_suffix("aws_access_key_id")).any(|before| before.ends_with([' ', ':']))
 }
 
-fn keys_of_variables() -> Result<Option<AwsCredentials>, String> {
+fn keys_from_env() -> Result<Option<AwsCredentials>, String> {
     AwsCredentials::named(["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"], &variable)
 }

@@ -7,7 +7,7 @@ use super::credentials::AwsCredentials;
 use super::profiles::Profiles;
 use super::signature::{SignedRequest, Signer};
 use super::source::Role;
-use crate::http::{self, Endpoint, FORM_TYPE, Form, Patience};
+use crate::http::{self, Endpoint, FORM_TYPE, Form, RetryPolicy};
 use crate::percent::uri_encode;
 use crate::settings::Settings;
 use crate::tls::ClientTls;
@@ -51,7 +51,7 @@ impl Sts {
             url,
             tls_advice: "set AWS_CA_BUNDLE to the CA certificates for this URL",
             accept: None,
-            patience: Patience {
+            retry_policy: RetryPolicy {
                 connect_timeout: TIMEOUT,
                 read_timeout: TIMEOUT,
                 first_backoff: Duration::from_millis(250),

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::text;
 use ring::digest::{SHA256, digest};
 
@@ -21,7 +21,7 @@ use super::state::{ADMIN, AUTHORITY_DAYS, NODE, State, host_name, is_word, user_
 
 const STATE_FILE: &str = "authority.json";
 /// The temporary name under which a file is written before it is renamed.
-const UNFINISHED_FILE: &str = ".unfinished";
+const TEMP_FILE: &str = ".unfinished";
 
 /// What to add to a directory.
 #[derive(Clone, Debug)]
@@ -69,8 +69,8 @@ impl Directory {
         if !revoked.is_empty() && !path.join(STATE_FILE).exists() {
             return Err(CertificatesError(format!("{} has no {STATE_FILE}, so there is nothing to revoke", path.display())));
         }
-        create_folder(&path).map_err(cannot("create", &path))?;
-        let _lock = File::open(&path).and_then(|folder| folder.lock().map(|()| folder)).map_err(cannot("lock", &path))?;
+        create_folder(&path).map_err(io_error("create", &path))?;
+        let _lock = File::open(&path).and_then(|folder| folder.lock().map(|()| folder)).map_err(io_error("lock", &path))?;
 
         let found = read_state(&path)?;
         let is_new = found.is_none();
@@ -86,7 +86,7 @@ impl Directory {
         for user in revoked.iter().filter(|user| is_word(user) && !directory.state.passwords.contains_key(**user)) {
             // The files are useless now, and anything else in the folder is the user's own.
             let folder = directory.user_folder(user);
-            files::OF_USER.iter().for_each(|name| drop(fs::remove_file(folder.join(name))));
+            files::USER_FILES.iter().for_each(|name| drop(fs::remove_file(folder.join(name))));
             let _ = fs::remove_dir(folder);
         }
         Ok(directory)
@@ -180,7 +180,7 @@ impl Directory {
         for (holder, issued) in self.state.passwords.keys().map(String::as_str).zip(&of_users).chain([(NODE, &of_node)]) {
             self.state.ledger.note(holder, issued.certificate.as_bytes());
         }
-        let mut of_nodes = files::of_nodes(&self.state, &of_node, list);
+        let mut of_nodes = files::node_files(&self.state, &of_node, list);
         let found = fs::read(self.server_folder().join("server.properties"));
         self.has_edited_properties = found.is_ok_and(|found| Some(hash(&found)) != self.state.properties_hash);
         if !self.has_edited_properties {
@@ -192,7 +192,7 @@ impl Directory {
         write_folder(&self.server_folder(), of_nodes)?;
         for ((user, password), issued) in self.state.passwords.iter().zip(of_users) {
             let folder = self.user_folder(user);
-            write_folder(&folder, files::of_user(&folder, user, password, &issued, self.state.authority.certificate()))?;
+            write_folder(&folder, files::user_files(&folder, user, password, &issued, self.state.authority.certificate()))?;
         }
         Ok(())
     }
@@ -200,7 +200,7 @@ impl Directory {
 
 /// Returns the absolute path, if `${file:PATH:key}` in a properties file can name it.
 fn usable_path(path: &Path) -> Result<PathBuf, CertificatesError> {
-    let path = std::path::absolute(path).map_err(cannot("use", path))?;
+    let path = std::path::absolute(path).map_err(io_error("use", path))?;
     if path.to_str().is_none_or(|text| text.contains([':', '}', '\n'])) {
         return Err(CertificatesError(format!("Kafka's properties cannot name {path:?}: choose a path without ':' and '}}'")));
     }
@@ -211,12 +211,12 @@ fn usable_path(path: &Path) -> Result<PathBuf, CertificatesError> {
 fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
     let file = path.join(STATE_FILE);
     if file.exists() {
-        let state = State::from_json(&text::decode(&fs::read(&file).map_err(cannot("read", &file))?));
+        let state = State::from_json(&text::decode(&fs::read(&file).map_err(io_error("read", &file))?));
         return state
             .map(Some)
             .ok_or_else(|| CertificatesError(format!("{} is malformed: restore it, or choose a new directory", file.display())));
     }
-    let mut names = fs::read_dir(path).map_err(cannot("read", path))?.flatten().map(|entry| entry.file_name());
+    let mut names = fs::read_dir(path).map_err(io_error("read", path))?.flatten().map(|entry| entry.file_name());
     if names.all(|name| name == "lost+found" || name.to_string_lossy().starts_with('.')) {
         return Ok(None);
     }
@@ -228,18 +228,18 @@ fn create_folder(path: &Path) -> io::Result<()> {
 }
 
 fn write_folder(folder: &Path, files: Files) -> Result<(), CertificatesError> {
-    create_folder(folder).map_err(cannot("create", folder))?;
+    create_folder(folder).map_err(io_error("create", folder))?;
     for (name, content) in files {
         let path = folder.join(name);
         if !fs::read(&path).is_ok_and(|found| found == content.as_bytes()) {
-            replace(&path, &content).map_err(cannot("write", &path))?;
+            replace(&path, &content).map_err(io_error("write", &path))?;
         }
     }
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(cannot("write", folder))
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(io_error("write", folder))
 }
 
 fn replace(path: &Path, content: &str) -> io::Result<()> {
-    let unfinished = path.with_file_name(UNFINISHED_FILE);
+    let unfinished = path.with_file_name(TEMP_FILE);
     // An interrupted run may have left a temporary file.
     let _ = fs::remove_file(&unfinished);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
@@ -250,7 +250,7 @@ fn replace(path: &Path, content: &str) -> io::Result<()> {
     fs::rename(unfinished, path)
 }
 
-fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> CertificatesError {
+fn io_error(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> CertificatesError {
     move |error| CertificatesError(format!("cannot {verb} {}: {error}", path.display()))
 }
 

@@ -8,20 +8,20 @@ use crate::secret::Secret;
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
-const REWRITTEN: &str = "# `ottla certificates` overwrites this file.";
+const OVERWRITE_NOTICE: &str = "# `ottla certificates` overwrites this file.";
 
-/// The files that [`of_user`] makes.
-pub(super) const OF_USER: [&str; 5] = ["ca.pem", "client.pem", "client.properties", "client-mtls.properties", "librdkafka.conf"];
+/// The files that [`user_files`] makes.
+pub(super) const USER_FILES: [&str; 5] = ["ca.pem", "client.pem", "client.properties", "client-mtls.properties", "librdkafka.conf"];
 
 /// The names of files, each with its content.
 pub(super) type Files = Vec<(&'static str, String)>;
 
 /// Returns the node files that the properties from [`node_security`] refer to.
-pub(super) fn of_nodes(state: &State, issued: &Issued, revocation_list: String) -> Files {
+pub(super) fn node_files(state: &State, issued: &Issued, revocation_list: String) -> Files {
     let own = state.node_password.expose();
     let users: String = state.passwords.iter().map(|(user, password)| format!(" \\\n  user_{user}=\"{}\"", password.expose())).collect();
     let logins =
-        format!("{REWRITTEN}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE}\" password=\"{own}\" \\\n  user_{NODE}=\"{own}\"{users};\n");
+        format!("{OVERWRITE_NOTICE}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE}\" password=\"{own}\" \\\n  user_{NODE}=\"{own}\"{users};\n");
     let authority = state.authority.certificate().to_owned();
     vec![("ca.pem", authority), ("server.pem", issued.keystore()), ("crl.pem", revocation_list), ("logins.properties", logins)]
 }
@@ -90,19 +90,19 @@ share.coordinator.state.topic.min.isr=1
 }
 
 /// Returns a user's files. The properties contain the certificates, so they work on any machine.
-pub(super) fn of_user(folder: &Path, user: &str, password: &Secret, issued: &Issued, authority: &str) -> Files {
+pub(super) fn user_files(folder: &Path, user: &str, password: &Secret, issued: &Issued, authority: &str) -> Files {
     let (folder, password) = (folder.display(), password.expose());
     let [trusted, chain, key] = [authority, &issued.certificate, issued.key.expose()].map(|pem| pem.trim().replace('\n', " \\\n  "));
     let truststore = format!("ssl.truststore.type=PEM\nssl.truststore.certificates={trusted}\n");
     let with_password = format!(
-        "{REWRITTEN}
+        "{OVERWRITE_NOTICE}
 security.protocol=SASL_SSL
 sasl.mechanism=PLAIN
 sasl.jaas.config={PLAIN_MODULE} username=\"{user}\" password=\"{password}\";
 {truststore}"
     );
     let with_certificate = format!(
-        "{REWRITTEN}
+        "{OVERWRITE_NOTICE}
 security.protocol=SSL
 ssl.keystore.type=PEM
 ssl.keystore.key={key}
@@ -110,7 +110,7 @@ ssl.keystore.certificate.chain={chain}
 {truststore}"
     );
     let librdkafka = format!(
-        "{REWRITTEN}
+        "{OVERWRITE_NOTICE}
 security.protocol=SASL_SSL
 sasl.mechanism=PLAIN
 sasl.username={user}
@@ -120,7 +120,7 @@ ssl.endpoint.identification.algorithm=https
 ssl.ca.location={folder}/ca.pem
 "
     );
-    OF_USER.into_iter().zip([authority.to_owned(), issued.keystore(), with_password, with_certificate, librdkafka]).collect()
+    USER_FILES.into_iter().zip([authority.to_owned(), issued.keystore(), with_password, with_certificate, librdkafka]).collect()
 }
 
 /// Escapes a value for a properties file, which Java reads as Latin-1.

@@ -38,7 +38,7 @@ pub fn take_commands(properties: &mut BTreeMap<String, String>) -> Result<Vec<(S
 }
 
 /// Rejects all command properties except `used`, the one that the SASL mechanism reads.
-pub(crate) fn refuse_unused(settings: &Settings, used: Option<&str>) -> Result<(), SettingError> {
+pub(crate) fn reject_unused(settings: &Settings, used: Option<&str>) -> Result<(), SettingError> {
     match COMMANDS.into_iter().find(|key| Some(*key) != used && settings.text(key).is_some()) {
         Some(PASSWORD_COMMAND) => Err(settings.error(PASSWORD_COMMAND, "needs sasl.mechanism=PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")),
         Some(key) => Err(settings.error(key, "needs sasl.mechanism=OAUTHBEARER, and no handler class of AWS or Strimzi")),
@@ -48,7 +48,7 @@ pub(crate) fn refuse_unused(settings: &Settings, used: Option<&str>) -> Result<(
 
 /// Rejects commands in a node's own SASL settings. These can be altered over the network, and a
 /// program that allows commands for its clients may embed a node.
-pub(crate) fn refuse_in_node(settings: &Settings) -> Result<(), SettingError> {
+pub(crate) fn reject_in_node(settings: &Settings) -> Result<(), SettingError> {
     match COMMANDS.into_iter().find(|key| settings.text(key).is_some()) {
         Some(key) => Err(settings.error(key, "nodes run no commands to obtain credentials: remove this property")),
         None => Ok(()),

@@ -24,9 +24,9 @@ use crate::secret::Secret;
 
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
 /// How long a command's output is shared with the process's other clients, and a failure cached.
-const SHARE_FOR: Duration = Duration::from_secs(10);
+const RESULT_TTL: Duration = Duration::from_secs(10);
 /// How long the pipes are read after the exit. An agent that the program started may keep them open.
-const DRAIN_FOR: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Holds `None` while the program runs.
 type Run = watch::Receiver<Option<(Instant, Result<Secret, String>)>>;
@@ -83,7 +83,7 @@ impl Runner {
         check_allowed()?;
         let (mut runs, taken) = (RUNS.lock(), self.taken.lock());
         runs.retain(|(_, run)| {
-            let is_recent = run.borrow().as_ref().is_none_or(|(ended_at, _)| ended_at.elapsed() < SHARE_FOR);
+            let is_recent = run.borrow().as_ref().is_none_or(|(ended_at, _)| ended_at.elapsed() < RESULT_TTL);
             is_recent && !taken.as_ref().is_some_and(|taken| taken.same_channel(run))
         });
         if let Some((_, run)) = runs.iter().find(|(command, _)| command == words) {
@@ -133,11 +133,11 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
         let reading = async { tokio::try_join!(read(pipes.0, &mut output), read(pipes.1, &mut errors)) };
         let draining = async {
             let _ = child.wait().await;
-            sleep(DRAIN_FOR).await;
+            sleep(DRAIN_TIMEOUT).await;
         };
         tokio::select! {
             biased;
-            read = reading => read.map(drop).map_err(|TooMuch| too_much())?,
+            read = reading => read.map(drop).map_err(|OutputTooLarge| too_much())?,
             () = draining => {}
         }
         let status = child.wait().await.map_err(|error| format!("was lost: {error}"))?;
@@ -156,13 +156,13 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
     Err(format!("{} {problem}{}", name(words), said.unwrap_or_default()))
 }
 
-struct TooMuch;
+struct OutputTooLarge;
 
-async fn read(pipe: Option<impl AsyncRead + Unpin>, bytes: &mut Vec<u8>) -> Result<(), TooMuch> {
+async fn read(pipe: Option<impl AsyncRead + Unpin>, bytes: &mut Vec<u8>) -> Result<(), OutputTooLarge> {
     let Some(mut pipe) = pipe else { return Ok(()) };
     while pipe.read_buf(bytes).await.is_ok_and(|count| count > 0) {
         if bytes.len() > MAX_OUTPUT_BYTES {
-            return Err(TooMuch);
+            return Err(OutputTooLarge);
         }
     }
     Ok(())

@@ -20,7 +20,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use ottla_wire::internal::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::connector::{Connector, ForPool, Way};
+use super::connector::{Connector, PoolConnector, ProxyMode};
 use super::error::{HttpError, HttpErrorKind};
 use super::proxy::Proxy;
 use super::url::{authority, host_and_port};
@@ -29,7 +29,7 @@ use crate::tls::ClientTls;
 /// The maximum number of idle connections per server.
 const MAX_IDLE: usize = 16;
 /// Servers often close idle connections after 30 seconds, and a request racing with that is lost.
-const KEEP_FOR: Duration = Duration::from_secs(20);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The timeouts and the response size limit of a request.
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +56,7 @@ pub struct HttpClient(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    pool: Client<ForPool, Full<Bytes>>,
+    pool: Client<PoolConnector, Full<Bytes>>,
     connector: Arc<Connector>,
     limits: Limits,
 }
@@ -69,19 +69,19 @@ impl HttpClient {
 
     /// As [`HttpClient::new`], but every request goes through the proxy if there is one.
     pub fn through(proxy: Option<Proxy>, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
-        HttpClient::by(proxy.map_or(Way::Direct, Way::Through), tls, limits)
+        HttpClient::by(proxy.map_or(ProxyMode::Direct, ProxyMode::Through), tls, limits)
     }
 
     /// As [`HttpClient::new`], with this proxy routing.
-    pub fn by(way: Way, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
+    pub fn by(way: ProxyMode, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
         let connect_timeout = limits.connect_timeout;
         HttpClient::over(Connector { tls: Mutex::new(tls), tls_advice: None, way, connect_timeout, handshake_timeout: None }, limits)
     }
 
     pub(super) fn over(connector: Connector, limits: Limits) -> HttpClient {
         let (connector, mut builder) = (Arc::new(connector), Client::builder(TokioExecutor::new()));
-        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(KEEP_FOR).pool_max_idle_per_host(MAX_IDLE);
-        HttpClient(Arc::new(Shared { pool: builder.build(ForPool(Arc::clone(&connector))), connector, limits }))
+        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT).pool_max_idle_per_host(MAX_IDLE);
+        HttpClient(Arc::new(Shared { pool: builder.build(PoolConnector(Arc::clone(&connector))), connector, limits }))
     }
 
     /// Sends a request with an absolute URL, and returns the response whatever its status is. The
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_is_kept_and_only_a_read_is_repeated_when_it_ends() {
+    async fn connection_is_reused_and_only_reads_are_retried() {
         let url = format!("http://{}/", server(&[&[OK, OK], &[OK], &[OK]]).await);
         let client = HttpClient::new(None, Limits::default());
         for _ in 0..3 {

@@ -30,11 +30,11 @@ use crate::transport::{self, TlsStream};
 /// How long the preferred route (direct or proxy) is tried before the other is raced against it.
 const HEAD_START: Duration = Duration::from_secs(1);
 
-type Opening<'a> = Pin<Box<dyn Future<Output = Result<Link, HttpError>> + Send + 'a>>;
+type ConnectFuture<'a> = Pin<Box<dyn Future<Output = Result<Link, HttpError>> + Send + 'a>>;
 
 /// Whether connections are made directly or through a proxy.
 #[derive(Clone, Debug)]
-pub enum Way {
+pub enum ProxyMode {
     Direct,
     /// Only through this proxy, which the user has named for this client.
     Through(Proxy),
@@ -49,7 +49,7 @@ pub(super) struct Connector {
     pub(super) tls: Mutex<Option<Arc<ClientTls>>>,
     /// The hint in TLS errors on how to configure another CA.
     pub(super) tls_advice: Option<&'static str>,
-    pub(super) way: Way,
+    pub(super) way: ProxyMode,
     pub(super) connect_timeout: Duration,
     /// The time for the TLS handshake. Without it, the handshake is part of `connect_timeout`.
     pub(super) handshake_timeout: Option<Duration>,
@@ -59,14 +59,14 @@ impl Connector {
     /// Returns the proxy that gets the whole request for a URL. Many proxies open tunnels only to
     /// the port of HTTPS.
     pub(super) fn forwarder(&self, url: &Uri) -> Option<&Proxy> {
-        if let Way::Through(proxy) = &self.way { Some(proxy).filter(|_| !is_secure(url)) } else { None }
+        if let ProxyMode::Through(proxy) = &self.way { Some(proxy).filter(|_| !is_secure(url)) } else { None }
     }
 
     async fn open(&self, url: &Uri) -> Result<Link, HttpError> {
         match &self.way {
-            Way::Direct | Way::Socks(_) => self.connect(url, None).await,
-            Way::Through(proxy) => self.connect(url, Some(proxy)).await,
-            Way::OfEnvironment => match proxy_of_environment(url)? {
+            ProxyMode::Direct | ProxyMode::Socks(_) => self.connect(url, None).await,
+            ProxyMode::Through(proxy) => self.connect(url, Some(proxy)).await,
+            ProxyMode::OfEnvironment => match proxy_of_environment(url)? {
                 None => self.connect(url, None).await,
                 Some(proxy) if proxy.is_preferred => first_ready(self.connect(url, Some(&proxy)), self.connect(url, None)).await,
                 Some(proxy) => first_ready(self.connect(url, None), self.connect(url, Some(&proxy))).await,
@@ -74,11 +74,11 @@ impl Connector {
         }
     }
 
-    fn connect<'a>(&'a self, url: &'a Uri, proxy: Option<&'a Proxy>) -> Opening<'a> {
+    fn connect<'a>(&'a self, url: &'a Uri, proxy: Option<&'a Proxy>) -> ConnectFuture<'a> {
         let (host, port) = host_and_port(url).unwrap_or_default();
         let is_forwarded = self.forwarder(url).is_some();
         let open = async move {
-            if let Way::Socks(socks) = &self.way {
+            if let ProxyMode::Socks(socks) = &self.way {
                 return socks.tunnel(host, port).await;
             }
             match proxy {
@@ -144,7 +144,7 @@ pub(super) fn proxy_of_environment(url: &Uri) -> Result<Option<Proxy>, HttpError
 }
 
 /// Races two connection attempts. `other` starts when `preferred` fails or its head start ends.
-async fn first_ready(mut preferred: Opening<'_>, mut other: Opening<'_>) -> Result<Link, HttpError> {
+async fn first_ready(mut preferred: ConnectFuture<'_>, mut other: ConnectFuture<'_>) -> Result<Link, HttpError> {
     let (result, is_preferred) = match timeout(HEAD_START, &mut preferred).await {
         Ok(result) => (result, true),
         Err(_) => tokio::select! {
@@ -163,18 +163,18 @@ async fn first_ready(mut preferred: Opening<'_>, mut other: Opening<'_>) -> Resu
 
 /// Adapts the connector to hyper's connection pool.
 #[derive(Clone)]
-pub(super) struct ForPool(pub(super) Arc<Connector>);
+pub(super) struct PoolConnector(pub(super) Arc<Connector>);
 
-impl tower_service::Service<Uri> for ForPool {
+impl tower_service::Service<Uri> for PoolConnector {
     type Response = Link;
     type Error = HttpError;
-    type Future = Opening<'static>;
+    type Future = ConnectFuture<'static>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), HttpError>> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, url: Uri) -> Opening<'static> {
+    fn call(&mut self, url: Uri) -> ConnectFuture<'static> {
         let connector = Arc::clone(&self.0);
         Box::pin(async move { connector.open(&url).await })
     }

@@ -12,7 +12,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::client::{HttpClient, Limits};
-use super::connector::{Connector, Way, proxy_of_environment};
+use super::connector::{Connector, ProxyMode, proxy_of_environment};
 use super::url::authority;
 use crate::quote::quote;
 use crate::renewal::Fetching;
@@ -30,14 +30,14 @@ pub(crate) struct Endpoint {
     /// The hint in TLS errors on how to configure another CA.
     pub(crate) tls_advice: &'static str,
     pub(crate) accept: Option<&'static str>,
-    pub(crate) patience: Patience,
+    pub(crate) retry_policy: RetryPolicy,
     /// Returns the parts of an error response that may be shown. The rest of the body may repeat
     /// the request with its secrets.
     pub(crate) explain: fn(&str) -> Vec<String>,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Patience {
+pub(crate) struct RetryPolicy {
     pub(crate) connect_timeout: Duration,
     pub(crate) read_timeout: Duration,
     pub(crate) first_backoff: Duration,
@@ -75,7 +75,7 @@ impl Endpoint {
 
     async fn retried(&self, form: Option<&Form>) -> Result<String, String> {
         let (began, mut failures) = (Instant::now(), 0);
-        let Patience { first_backoff, max_backoff, max_retries, retry_for, .. } = self.patience;
+        let RetryPolicy { first_backoff, max_backoff, max_retries, retry_for, .. } = self.retry_policy;
         loop {
             let Failure { problem, may_pass } = match self.attempt(form).await {
                 Ok((status, body)) if status.is_success() => return Ok(body),
@@ -94,11 +94,11 @@ impl Endpoint {
     /// Uses a new client, because the next attempt may come hours later or on another runtime.
     async fn attempt(&self, form: Option<&Form>) -> Result<(StatusCode, String), Failure> {
         let request = self.request(form).map_err(|error| Failure { problem: error.to_string(), may_pass: false })?;
-        let Patience { connect_timeout, read_timeout, .. } = self.patience;
+        let RetryPolicy { connect_timeout, read_timeout, .. } = self.retry_policy;
         let connector = Connector {
             tls: Mutex::new(self.tls.clone()),
             tls_advice: Some(self.tls_advice),
-            way: Way::OfEnvironment,
+            way: ProxyMode::OfEnvironment,
             connect_timeout,
             handshake_timeout: Some(read_timeout),
         };

@@ -16,7 +16,7 @@ pub(super) async fn connect(socket: &mut TcpStream, login: Option<&(Secret, Secr
     match (socket.read_u16().await?.to_be_bytes(), login) {
         ([5, 0], _) => {}
         ([5, 2], Some((user, password))) => {
-            socket.write_all(&[vec![1], counted(user.expose())?, counted(password.expose())?].concat()).await?;
+            socket.write_all(&[vec![1], length_prefixed(user.expose())?, length_prefixed(password.expose())?].concat()).await?;
             if socket.read_u16().await?.to_be_bytes()[1] != 0 {
                 return refused("the proxy refuses the login: check its user and password");
             }
@@ -27,7 +27,7 @@ pub(super) async fn connect(socket: &mut TcpStream, login: Option<&(Secret, Secr
     let (kind, address) = match host.parse() {
         Ok(IpAddr::V4(address)) => (1, address.octets().to_vec()),
         Ok(IpAddr::V6(address)) => (4, address.octets().to_vec()),
-        Err(_) => (3, counted(host)?),
+        Err(_) => (3, length_prefixed(host)?),
     };
     socket.write_all(&[vec![5, 1, 0, kind], address, port.to_be_bytes().to_vec()].concat()).await?;
     let address_bytes = match socket.read_u32().await?.to_be_bytes() {
@@ -39,7 +39,7 @@ pub(super) async fn connect(socket: &mut TcpStream, login: Option<&(Secret, Secr
     socket.read_exact(&mut vec![0; address_bytes + 2]).await.map(drop)
 }
 
-fn counted(text: &str) -> io::Result<Vec<u8>> {
+fn length_prefixed(text: &str) -> io::Result<Vec<u8>> {
     let length = u8::try_from(text.len()).map_err(|_| io::Error::other("a name or a password has more than 255 bytes"))?;
     Ok([&[length], text.as_bytes()].concat())
 }

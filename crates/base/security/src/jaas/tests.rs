@@ -27,7 +27,7 @@ fn an_error_gives_the_position_and_no_text() {
 }
 
 #[test]
-fn a_file_serves_by_section_in_any_encoding() {
+fn jaas_file_sections_are_read_in_any_encoding() {
     let text = format!(
         "\u{feff}KafkaServer {{\r\n com.sun.security.auth.module.Krb5LoginModule required;\r\n {PLAIN_MODULE} required user_a=\"all\";\r\n}};\r\n\
          x.KafkaServer {{ {PLAIN_MODULE} required user_a=\"<${{word}}>\"; }}; Client {{ org.other.Module required; }};"

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::http::{self, Endpoint, Patience};
+use crate::http::{self, Endpoint, RetryPolicy};
 use crate::jaas::{self, LoginModule};
 use crate::java_properties;
 use crate::settings::{SettingError, Settings};
@@ -31,7 +31,7 @@ pub(super) fn endpoint(settings: &Settings, module: &LoginModule, key: &str, ret
         tls: tls.transpose().map_err(|problem| settings.error(jaas::PROPERTY, problem))?,
         tls_advice: "ssl.* options for this URL go into sasl.jaas.config",
         accept: Some("application/json, */*"),
-        patience: Patience {
+        retry_policy: RetryPolicy {
             connect_timeout: limit("sasl.login.connect.timeout.ms")?,
             read_timeout: limit("sasl.login.read.timeout.ms")?,
             first_backoff: millis(&format!("{retry_prefix}.retry.backoff.ms"), 100)?.max(Duration::from_millis(1)),
@@ -49,7 +49,7 @@ fn tls_settings(module: &LoginModule) -> Result<Settings, SettingError> {
         return Ok(module.below("").collect());
     }
     let options = java_properties::all()?;
-    let of_java = java_properties::OF_HTTPS.into_iter().filter_map(|(name, key)| Some((key, options.get(name)?.value.as_str())));
+    let of_java = java_properties::HTTPS_PROPERTIES.into_iter().filter_map(|(name, key)| Some((key, options.get(name)?.value.as_str())));
     let mut settings: Settings = module.below("").collect();
     of_java.for_each(|(key, value)| settings.set(key, value));
     Ok(settings)

@@ -21,11 +21,11 @@ struct Key {
     id: Option<String>,
     /// The only algorithm that the key may be used with.
     algorithm: Option<String>,
-    numbers: Numbers,
+    numbers: KeyParams,
 }
 
 #[derive(Debug)]
-enum Numbers {
+enum KeyParams {
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
     Point { curve: String, point: Vec<u8> },
 }
@@ -82,10 +82,10 @@ impl Key {
         let point = |len| Some([vec![4], padded("x", len)?, padded("y", len)?].concat());
         let curve = text("crv").unwrap_or_default().to_owned();
         let numbers = match (text("kty")?, curve.as_str()) {
-            ("RSA", _) => Numbers::Rsa(RsaPublicKeyComponents { n: number("n").filter(|n| n.len() >= 2048 / 8)?, e: number("e")? }),
-            ("EC", "P-256") => Numbers::Point { curve, point: point(32)? },
-            ("EC", "P-384") => Numbers::Point { curve, point: point(48)? },
-            ("OKP", "Ed25519") => Numbers::Point { curve, point: decode(text("x")?)? },
+            ("RSA", _) => KeyParams::Rsa(RsaPublicKeyComponents { n: number("n").filter(|n| n.len() >= 2048 / 8)?, e: number("e")? }),
+            ("EC", "P-256") => KeyParams::Point { curve, point: point(32)? },
+            ("EC", "P-384") => KeyParams::Point { curve, point: point(48)? },
+            ("OKP", "Ed25519") => KeyParams::Point { curve, point: decode(text("x")?)? },
             _ => return None,
         };
         Some(Key { id: text("kid").map(str::to_owned), algorithm: text("alg").map(str::to_owned), numbers })
@@ -93,8 +93,8 @@ impl Key {
 
     fn has_signed(&self, algorithm: &Algorithm, jwt: &Jwt<'_>) -> bool {
         match (&self.numbers, algorithm) {
-            (Numbers::Rsa(key), Algorithm::Rsa(parameters)) => key.verify(parameters, jwt.signed.as_bytes(), &jwt.signature).is_ok(),
-            (Numbers::Point { curve, point }, Algorithm::Curve(needed, algorithm)) if curve == needed => {
+            (KeyParams::Rsa(key), Algorithm::Rsa(parameters)) => key.verify(parameters, jwt.signed.as_bytes(), &jwt.signature).is_ok(),
+            (KeyParams::Point { curve, point }, Algorithm::Curve(needed, algorithm)) if curve == needed => {
                 UnparsedPublicKey::new(*algorithm, point).verify(jwt.signed.as_bytes(), &jwt.signature).is_ok()
             }
             _ => false,

@@ -23,7 +23,7 @@ use crate::{java_properties, text_file};
 pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
 /// The minimum interval between JWKS reloads triggered by unknown keys or failures.
-const PAUSE: Duration = Duration::from_secs(10);
+const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy)]
 pub(super) struct Timing {
@@ -50,7 +50,7 @@ impl KeySource {
         if interval.is_zero() {
             return Err(settings.error(REFRESH, "must be at least 1"));
         }
-        let timing = Timing { interval, pause: PAUSE, max_age: Duration::MAX };
+        let timing = Timing { interval, pause: MIN_RELOAD_INTERVAL, max_age: Duration::MAX };
         KeySource::load(location, timing).await.map_err(|problem| settings.error(JWKS_URL, problem))
     }
 

@@ -9,7 +9,7 @@ use super::gssapi;
 use super::gssapi::client::{GssapiClient, GssapiExchange};
 use super::mechanism::{GSSAPI, Mechanism};
 use super::msk_iam::{self, MskIam};
-use super::no_login::NoLogin;
+use super::credential_error::CredentialError;
 use super::password_command::{Password, PasswordCommand};
 use super::scram::client::{ScramClient, ScramExchange};
 use super::{oauthbearer, plain};
@@ -74,7 +74,7 @@ impl SaslClient {
     /// Reads how a node logs in to `listener` of other nodes, from its properties for that listener.
     pub fn of_node(settings: &Settings, listener: &str, mechanism: &str) -> Result<SaslClient, SettingError> {
         let settings = settings.of_mechanism(mechanism);
-        command::refuse_in_node(&settings)?;
+        command::reject_in_node(&settings)?;
         let mechanism = Mechanism::parse(mechanism)
             .map_err(|problem| SettingError(format!("the SASL mechanism between nodes on listener {listener}: {problem}")))?;
         if mechanism == Mechanism::Gssapi {
@@ -133,7 +133,7 @@ impl SaslClient {
     }
 
     /// `host` is the broker's name as the client was given it, or empty if it is not known.
-    pub(crate) async fn begin_at(&self, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), NoLogin> {
+    pub(crate) async fn begin_at(&self, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), CredentialError> {
         let (state, message) = match &self.credentials {
             Credentials::Gssapi(client) => {
                 let (exchange, message) = Box::pin(client.begin(host)).await?;
@@ -181,7 +181,7 @@ fn password_command(mechanism: Mechanism, settings: &Settings) -> Result<Option<
         Mechanism::Scram(scram) => (Some(PASSWORD_COMMAND), Some(scram)),
         _ => ((mechanism == Mechanism::OAuthBearer && !strimzi::client::is_named(settings)).then_some(TOKEN_COMMAND), None),
     };
-    command::refuse_unused(settings, used)?;
+    command::reject_unused(settings, used)?;
     PasswordCommand::new(settings, scram)
 }
 

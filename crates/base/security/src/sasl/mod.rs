@@ -8,7 +8,7 @@ mod gs2;
 pub(crate) mod gssapi;
 mod mechanism;
 mod msk_iam;
-pub(crate) mod no_login;
+pub(crate) mod credential_error;
 mod oauthbearer;
 mod password_command;
 mod plain;

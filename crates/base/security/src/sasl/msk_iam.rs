@@ -33,7 +33,7 @@ const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 const EXPIRES_SECONDS: u32 = 900;
 
 const KEYS: [&str; 3] = ["awsRoleAccessKeyId", "awsRoleSecretAccessKey", "awsRoleSessionToken"];
-const OF_ROLE: [&str; 5] = ["awsRoleSessionName", "awsRoleExternalId", KEYS[0], KEYS[1], KEYS[2]];
+const ROLE_OPTIONS: [&str; 5] = ["awsRoleSessionName", "awsRoleExternalId", KEYS[0], KEYS[1], KEYS[2]];
 const OTHER_OPTIONS: [&str; 8] = [
     "awsProfileName",
     "awsRoleArn",
@@ -63,7 +63,7 @@ impl MskIam {
         for property in [LOGIN, LOGIN_HANDLER, CLIENT_HANDLER].iter().filter(|property| settings.text(property.key) != Some(handler)) {
             property.read(settings)?;
         }
-        command::refuse_unused(settings, None)?;
+        command::reject_unused(settings, None)?;
         if handler == OAUTH_HANDLER && settings.text(oauth::TOKEN_URL).is_some() {
             return Err(settings.error(oauth::TOKEN_URL, "the handler of AWS makes its own tokens: remove one of the two"));
         }
@@ -124,7 +124,7 @@ pub(super) fn check_reply(reply: &[u8]) -> Result<(), String> {
 
 fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, String> {
     // A misspelt awsProfileName would leave the client with another identity.
-    let known = || OTHER_OPTIONS.into_iter().chain(OF_ROLE);
+    let known = || OTHER_OPTIONS.into_iter().chain(ROLE_OPTIONS);
     if let Some(name) = module.options.keys().find(|name| !known().any(|known| known == *name)) {
         let advice = match ottla_wire::common::suggest::closest(name, known()) {
             _ if name.contains("Region") && !name.contains("Sts") => "set AWS_REGION".to_owned(),
@@ -142,7 +142,7 @@ fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, S
     let flag = |name, default| options.boolean(name, default).map_err(|error| error.0);
     let number = |name, default: u32| options.number(name, default).map_err(|error| error.0);
     let identity = identity(module)?;
-    let is_usual = matches!(identity, Identity::Usual);
+    let is_usual = matches!(identity, Identity::DefaultChain);
     match (flag("awsAddDefaultProviders", is_usual)?, is_usual) {
         (true, false) => return Err("awsAddDefaultProviders=true is not supported, because it falls back to another identity".to_owned()),
         (false, true) => return Err("awsAddDefaultProviders=false needs awsProfileName or awsRoleArn".to_owned()),
@@ -168,9 +168,9 @@ fn identity(module: &LoginModule) -> Result<Identity, String> {
             let role = Role { arn, session_name, external_id: text("awsRoleExternalId"), duration_seconds: None };
             Ok(Identity::Role { role, keys: AwsCredentials::named(KEYS, &text)? })
         }
-        (profile, None) => match OF_ROLE.into_iter().find(|name| text(name).is_some()) {
+        (profile, None) => match ROLE_OPTIONS.into_iter().find(|name| text(name).is_some()) {
             Some(name) => Err(format!("{name} needs awsRoleArn")),
-            None => Ok(profile.map_or(Identity::Usual, Identity::Profile)),
+            None => Ok(profile.map_or(Identity::DefaultChain, Identity::Profile)),
         },
     }
 }

@@ -36,18 +36,18 @@ pub(super) fn client_message(token: &Secret, extensions: &Secret) -> Result<Vec<
     Ok([gs2::HEADER, SEPARATOR, "auth=Bearer ", token.expose(), SEPARATOR, extensions.expose(), SEPARATOR].concat().into_bytes())
 }
 
-pub(super) enum Verdict {
+pub(super) enum TokenResult {
     Accepted(Login),
     /// The broker sends the refusal's text as a challenge first.
     BadToken(Refusal),
 }
 
-pub(super) fn check(validator: &Validator, message: &[u8], now_ms: i64) -> Result<Verdict, Refusal> {
+pub(super) fn check(validator: &Validator, message: &[u8], now_ms: i64) -> Result<TokenResult, Refusal> {
     let malformed = || Refusal::invalid_credentials(Mechanism::OAuthBearer.name(), "the OAUTHBEARER message is malformed");
     let (id, token) = parse(message).ok_or_else(malformed)?;
     let bearer = match validator.validate(token, now_ms) {
         Ok(bearer) => bearer,
-        Err(bad) => return Ok(Verdict::BadToken(Refusal::new(bad.status, bad.reason))),
+        Err(bad) => return Ok(TokenResult::BadToken(Refusal::new(bad.status, bad.reason))),
     };
     check_authorization_id(&id, &bearer.name).map_err(|refusal| {
         let told = format!(
@@ -56,7 +56,7 @@ pub(super) fn check(validator: &Validator, message: &[u8], now_ms: i64) -> Resul
         );
         Refusal { told, ..refusal }
     })?;
-    Ok(Verdict::Accepted(Login { expires_at_ms: Some(bearer.expires_at_ms), ..Login::of_user(&bearer.name) }))
+    Ok(TokenResult::Accepted(Login { expires_at_ms: Some(bearer.expires_at_ms), ..Login::of_user(&bearer.name) }))
 }
 
 /// Returns the authorization id and the token. The broker has no use for extensions.

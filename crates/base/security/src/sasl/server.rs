@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::gssapi::server::{Accepted, GssapiServer, Progress};
 use super::mechanism::{GSSAPI, Mechanism};
-use super::oauthbearer::{self, Verdict};
+use super::oauthbearer::{self, TokenResult};
 use super::plain::PlainServer;
 use super::scram::server::{Challenged, ScramServer};
 use super::step::{Refusal, Step};
@@ -25,12 +25,12 @@ const ENABLED_MECHANISMS: &str = "sasl.enabled.mechanisms";
 /// Checks the logins on one listener.
 #[derive(Clone)]
 pub struct SaslServer {
-    mechanisms: Vec<(&'static str, Checker)>,
+    mechanisms: Vec<(&'static str, Authenticator)>,
     warnings: Vec<String>,
 }
 
 #[derive(Clone)]
-enum Checker {
+enum Authenticator {
     Gssapi(Arc<GssapiServer>),
     Plain(Arc<PlainServer>),
     Scram(Arc<ScramServer>),
@@ -39,7 +39,7 @@ enum Checker {
 
 /// A mechanism whose properties have been read.
 enum Prepared {
-    Ready(Checker),
+    Ready(Authenticator),
     /// OAUTHBEARER, which has yet to load its keys.
     AwaitsKeys(LoginModule),
 }
@@ -64,7 +64,7 @@ impl SaslServer {
                     if validator.is_unsecured() {
                         server.warnings.push("OAUTHBEARER accepts tokens without a signature: anybody can log in as any user".to_owned());
                     }
-                    Checker::OAuthBearer(Arc::new(validator))
+                    Authenticator::OAuthBearer(Arc::new(validator))
                 }
             };
             server.mechanisms.push((name, checker));
@@ -110,7 +110,7 @@ impl SaslServer {
             self.warnings.push(format!("{} is ignored: a node reads {property}", settings.name(jaas::PROPERTY)));
         }
         Ok(Prepared::Ready(match mechanism {
-            Mechanism::Gssapi => Checker::Gssapi(Arc::new(GssapiServer::new(of_listener, &context, &mut self.warnings)?)),
+            Mechanism::Gssapi => Authenticator::Gssapi(Arc::new(GssapiServer::new(of_listener, &context, &mut self.warnings)?)),
             Mechanism::Plain => {
                 let server = PlainServer::new(&context.module(jaas::PLAIN_MODULE));
                 let no_users = format!("no users for PLAIN: set {property}={} required user_NAME=\"PASSWORD\";", jaas::PLAIN_MODULE);
@@ -118,9 +118,9 @@ impl SaslServer {
                     return Err(SettingError(format!("listener {listener} has {no_users}")));
                 }
                 self.warnings.extend((!server.has_users()).then_some(no_users));
-                Checker::Plain(Arc::new(server))
+                Authenticator::Plain(Arc::new(server))
             }
-            Mechanism::Scram(mechanism) => Checker::Scram(Arc::new(ScramServer::new(mechanism, TokenKey::of(settings)))),
+            Mechanism::Scram(mechanism) => Authenticator::Scram(Arc::new(ScramServer::new(mechanism, TokenKey::of(settings)))),
             Mechanism::OAuthBearer => {
                 self.warnings.extend(Validator::check_expectations(settings)?);
                 return Ok(Prepared::AwaitsKeys(context.module(jaas::OAUTH_MODULE)));
@@ -158,7 +158,7 @@ pub struct ServerExchange {
 }
 
 enum State {
-    Begun(Checker),
+    Begun(Authenticator),
     AwaitsProof(Arc<ScramServer>, Challenged),
     AwaitsAcknowledgement(Refusal),
     HasTicket(Box<Accepted>),
@@ -173,17 +173,17 @@ impl ServerExchange {
 
     fn advance(&mut self, message: &[u8], users: &dyn Users, now_ms: i64) -> Result<Step, Refusal> {
         match std::mem::replace(&mut self.state, State::Ended) {
-            State::Begun(Checker::Gssapi(server)) => Ok(self.follow(server.accept(message)?)),
+            State::Begun(Authenticator::Gssapi(server)) => Ok(self.follow(server.accept(message)?)),
             State::HasTicket(accepted) => Ok(self.follow(accepted.step(message)?)),
-            State::Begun(Checker::Plain(server)) => server.check(message),
-            State::Begun(Checker::Scram(server)) => {
+            State::Begun(Authenticator::Plain(server)) => server.check(message),
+            State::Begun(Authenticator::Scram(server)) => {
                 let nonce = os_random::nonce().map_err(|reason| Refusal::invalid_credentials(self.mechanism, reason))?;
                 let challenged = server.challenge(message, users, &nonce)?;
                 Ok(self.challenge(challenged.challenge.clone(), State::AwaitsProof(server, challenged)))
             }
-            State::Begun(Checker::OAuthBearer(validator)) => Ok(match oauthbearer::check(&validator, message, now_ms)? {
-                Verdict::Accepted(login) => Step::Done { reply: Vec::new(), login },
-                Verdict::BadToken(refusal) => self.challenge(refusal.told.clone(), State::AwaitsAcknowledgement(refusal)),
+            State::Begun(Authenticator::OAuthBearer(validator)) => Ok(match oauthbearer::check(&validator, message, now_ms)? {
+                TokenResult::Accepted(login) => Step::Done { reply: Vec::new(), login },
+                TokenResult::BadToken(refusal) => self.challenge(refusal.told.clone(), State::AwaitsAcknowledgement(refusal)),
             }),
             State::AwaitsProof(server, challenged) => server.verify(&challenged, message, users, now_ms),
             State::AwaitsAcknowledgement(refusal) => Err(refusal),

@@ -109,7 +109,7 @@ async fn only_the_log_tells_an_unknown_user_from_a_wrong_password() {
 }
 
 #[tokio::test]
-async fn bad_messages_get_the_texts_of_kafka() {
+async fn malformed_messages_get_kafkas_error_messages() {
     let server = full_server().await;
     assert!(send(&server, "PLAIN", "user\0user\0pencil").is_ok());
     for (mechanism, message, told) in [
@@ -160,7 +160,7 @@ fn scram_follows_the_example_in_rfc_7677() {
 }
 
 #[test]
-fn a_made_up_salt_is_stable_and_tells_nothing() {
+fn fake_salt_is_stable_and_leaks_nothing() {
     let challenge = |first: &str| ScramServer::new(ScramSha256, None).challenge(first.as_bytes(), &Cluster, "2").unwrap().challenge;
     assert_eq!(challenge("n,,n=a,r=1"), challenge("n,,n=a,r=1"));
     assert_ne!(challenge("n,,n=a,r=1"), challenge("n,,n=b,r=1"));
@@ -185,7 +185,7 @@ fn a_scram_client_checks_the_broker() {
 }
 
 #[tokio::test]
-async fn a_delegation_token_stands_for_its_owner_until_it_expires() {
+async fn delegation_token_authenticates_as_its_owner_until_expiry() {
     let server = full_server().await;
     let attempt = async |id, password, tokenauth, now_ms| {
         let client = jaas("SCRAM-SHA-512", SCRAM_MODULE, &format!("username={id} password='{password}' tokenauth={tokenauth}")).unwrap();
@@ -226,7 +226,7 @@ async fn unsecured_tokens_follow_the_jaas_options() {
 }
 
 #[tokio::test]
-async fn a_broker_says_what_it_cannot_do() {
+async fn unsupported_broker_settings_are_reported() {
     let full = tokio::spawn(full_server()).await.unwrap();
     assert_eq!(full.mechanisms(), ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]);
     assert!(matches!(&full.warnings()[..], [kerberos, unsecured] if kerberos.contains("GSSAPI") && unsecured.contains("anybody")));

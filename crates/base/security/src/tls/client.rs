@@ -11,7 +11,7 @@ use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
 
 use super::explain::explain;
-use super::fitness::Duties;
+use super::validation::TlsUsage;
 use super::material::Material;
 use super::protocols::Protocols;
 use super::server::CertificateInfo;
@@ -21,7 +21,7 @@ use crate::x509::certificate::{Certificate, Side};
 use crate::x509::trust::Trust;
 
 /// The minimum interval between checks for changed keystore and truststore files.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(3);
+pub(super) const RELOAD_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The TLS settings of a client, or of a node that connects to another.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ struct Loaded {
     /// Made when it is first needed.
     config: Option<Arc<ClientConfig>>,
     /// When to check the files for changes next. `None` if automatic reloading is off.
-    next_look: Option<Instant>,
+    next_reload: Option<Instant>,
     /// The error of the last reload, kept so that it is logged only once.
     refusal: Option<SettingError>,
 }
@@ -54,8 +54,8 @@ impl Loaded {
 
     /// Reloads changed files if valid. During replacement a file may be missing or half written.
     fn refresh(&mut self, settings: &Settings, now: Instant) {
-        self.next_look = Some(now + LOOK_INTERVAL);
-        let duties = Duties { connects: true, ..Duties::default() };
+        self.next_reload = Some(now + RELOAD_INTERVAL);
+        let duties = TlsUsage { connects: true, ..TlsUsage::default() };
         let successor = self.material.successor(settings, |new| duties.check_change(&self.material, new, settings));
         let refusal = successor.taken.and_then(|new| self.install(new).err()).or(successor.refusal);
         if let Some(error) = refusal.as_ref().filter(|_| refusal != self.refusal) {
@@ -72,8 +72,8 @@ impl ClientTls {
         let protocols = Protocols::new(settings, Side::Client, &mut warnings)?;
         let material = Material::read(settings)?;
         warnings.extend(material.keys.warning.clone());
-        let next_look = material.can_be_read_again().then(|| Instant::now() + LOOK_INTERVAL);
-        let loaded = Mutex::new(Loaded { trust: material.trust_for_peers()?, material, config: None, next_look, refusal: None });
+        let next_reload = material.can_be_read_again().then(|| Instant::now() + RELOAD_INTERVAL);
+        let loaded = Mutex::new(Loaded { trust: material.trust_for_peers()?, material, config: None, next_reload, refusal: None });
         Ok(ClientTls { settings: settings.clone(), protocols, checks_name: checks_name(settings)?, warnings, loaded })
     }
 
@@ -84,7 +84,7 @@ impl ClientTls {
 
     pub(super) fn config_at(&self, now: Instant) -> Arc<ClientConfig> {
         let mut loaded = self.loaded.lock();
-        if loaded.next_look.is_some_and(|next_look| now >= next_look) {
+        if loaded.next_reload.is_some_and(|next_reload| now >= next_reload) {
             loaded.refresh(&self.settings, now);
         }
         let config = loaded.config.take().unwrap_or_else(|| self.build(&loaded, self.checks_name));
@@ -95,7 +95,7 @@ impl ClientTls {
     /// listener's. Takes over the certificates of `predecessor`, if any.
     #[doc(hidden)]
     pub fn leave_renewals_to_node(&self, predecessor: Option<&ClientTls>) -> Result<(), SettingError> {
-        self.loaded.lock().next_look = None;
+        self.loaded.lock().next_reload = None;
         predecessor.map_or(Ok(()), |predecessor| self.install(predecessor.material()))
     }
 

@@ -4,8 +4,8 @@
 //! Invariant: both directions change together, to files that were read once and checked for both.
 
 use super::client::{ClientTls, checks_name};
-use super::fitness::{self, Duties};
-use super::material::{Material, Successor};
+use super::validation::{self, TlsUsage};
+use super::material::{Material, ReloadResult};
 use super::server::{ServerTls, would_ask_for_certificates};
 use crate::security_protocol::SecurityProtocol;
 use crate::settings::{SettingError, Settings};
@@ -33,11 +33,11 @@ impl Link<'_> {
     /// or settings. `other_voters` is 0 unless this node is a voter.
     pub fn check_start(&self, other_voters: usize) -> Result<Option<String>, SettingError> {
         let Some(own) = self.material().filter(|_| self.is_between_nodes) else { return Ok(None) };
-        let duties = Duties { connects: self.asks_for_certificates(), ..self.duties() };
+        let duties = TlsUsage { connects: self.asks_for_certificates(), ..self.duties() };
         if let Some(doubt) = duties.check_start(&own, other_voters)? {
             return Ok(Some(doubt));
         }
-        let is_refused = duties.serves && !duties.hosts.iter().any(|host| fitness::is_for(&own.keys.content, host));
+        let is_refused = duties.serves && !duties.hosts.iter().any(|host| validation::is_for(&own.keys.content, host));
         Ok(duties
             .hosts
             .first()
@@ -52,7 +52,7 @@ impl Link<'_> {
 
     /// Reloads the files, and applies the valid changes to new connections.
     pub fn renew(&self) -> Renewal {
-        let Successor { taken, refusal } = self.successor();
+        let ReloadResult { taken, refusal } = self.successor();
         let has_changed = taken.is_some();
         match self.install(taken) {
             Ok(()) => Renewal { has_changed, refusal },
@@ -70,8 +70,8 @@ impl Link<'_> {
         if old.has_keys_of(&new) && old.has_trust_of(&new) { Ok(()) } else { outgoing.install(new) }
     }
 
-    fn successor(&self) -> Successor {
-        let Some(old) = self.material() else { return Successor::default() };
+    fn successor(&self) -> ReloadResult {
+        let Some(old) = self.material() else { return ReloadResult::default() };
         old.successor(&self.settings, |new| {
             self.incoming.map_or(Ok(()), |incoming| incoming.check_change(new, &self.settings))?;
             self.duties().check_change(&old, new, &self.settings)
@@ -86,10 +86,10 @@ impl Link<'_> {
         self.incoming.map_or_else(|| would_ask_for_certificates(&self.settings, self.protocol), ServerTls::asks_for_certificates)
     }
 
-    fn duties(&self) -> Duties<'_> {
+    fn duties(&self) -> TlsUsage<'_> {
         // A broker's properties need not say whether the controllers ask for certificates.
         let connects = self.is_between_nodes && self.incoming.is_none_or(ServerTls::asks_for_certificates);
-        Duties {
+        TlsUsage {
             serves: self.incoming.is_some(),
             connects,
             is_between_nodes: self.is_between_nodes,

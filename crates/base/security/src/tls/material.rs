@@ -13,13 +13,13 @@ use crate::x509::trust::Trust;
 
 #[derive(Clone, Debug)]
 pub(super) struct Material {
-    pub(super) keys: Half<Arc<Keys>>,
+    pub(super) keys: LoadedStore<Arc<Keys>>,
     /// `None` means the system's CA certificates, which are loaded only when needed.
-    pub(super) trust: Half<Option<Arc<Trust>>>,
+    pub(super) trust: LoadedStore<Option<Arc<Trust>>>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Half<T> {
+pub(super) struct LoadedStore<T> {
     pub(super) content: T,
     pub(super) warning: Option<String>,
     fingerprint: Fingerprint,
@@ -28,7 +28,7 @@ pub(super) struct Half<T> {
 
 /// The result of a reload. The keystore may be accepted and the truststore rejected, or vice versa.
 #[derive(Default)]
-pub(super) struct Successor {
+pub(super) struct ReloadResult {
     pub(super) taken: Option<Material>,
     pub(super) refusal: Option<SettingError>,
 }
@@ -41,23 +41,23 @@ struct Reader<T> {
 }
 
 const KEYS: Reader<Arc<Keys>> = Reader {
-    properties: &sources::OF_KEYS,
+    properties: &sources::KEY_PROPERTIES,
     read: |settings| Sources::of_keys(settings),
     decode: |sources| Ok(Arc::new(Keys(sources.identities()?))),
 };
 const TRUST: Reader<Option<Arc<Trust>>> = Reader {
-    properties: &sources::OF_TRUST,
+    properties: &sources::TRUST_PROPERTIES,
     read: |settings| Sources::of_trust(settings),
     decode: |sources| Ok(sources.truststore()?.map(Arc::new)),
 };
 
 impl<T> Reader<T> {
-    fn half(&self, sources: &Sources<'_>) -> Result<Half<T>, SettingError> {
+    fn half(&self, sources: &Sources<'_>) -> Result<LoadedStore<T>, SettingError> {
         let (fingerprint, can_be_read_again) = (sources.fingerprint(), sources.can_be_read_again());
-        Ok(Half { content: (self.decode)(sources)?, warning: sources.warning(), fingerprint, can_be_read_again })
+        Ok(LoadedStore { content: (self.decode)(sources)?, warning: sources.warning(), fingerprint, can_be_read_again })
     }
 
-    fn changed(&self, old: &Half<T>, settings: &Settings) -> Result<Option<Half<T>>, SettingError> {
+    fn changed(&self, old: &LoadedStore<T>, settings: &Settings) -> Result<Option<LoadedStore<T>>, SettingError> {
         let settings = settings.resolved_again(&self.properties.concat())?;
         let sources = (self.read)(&settings)?;
         (sources.fingerprint() != old.fingerprint).then(|| self.half(&sources)).transpose()
@@ -73,7 +73,7 @@ impl Material {
     /// Returns the trust anchors for verifying peers.
     pub(super) fn trust_for_peers(&self) -> Result<Arc<Trust>, SettingError> {
         let trust = self.trust.content.clone().unwrap_or_else(|| Arc::new(system_trust()));
-        match sources::demand_for_lists()? {
+        match sources::revocation_property()? {
             Some(option) if trust.revocations.lists.is_empty() => Err(SettingError(format!(
                 "{option} asks for revocation lists, which ottla does not download: put them into a file and set {}",
                 revocation::PROPERTY
@@ -99,7 +99,7 @@ impl Material {
     }
 
     /// Reads the files again, and returns as much of their change as `check` accepts.
-    pub(super) fn successor(&self, settings: &Settings, check: impl Fn(&Material) -> Result<(), SettingError>) -> Successor {
+    pub(super) fn successor(&self, settings: &Settings, check: impl Fn(&Material) -> Result<(), SettingError>) -> ReloadResult {
         let (keys, trust) = (KEYS.changed(&self.keys, settings), TRUST.changed(&self.trust, settings));
         let mut refusal = keys.as_ref().err().or(trust.as_ref().err()).cloned();
         let (keys, trust) = (keys.ok().flatten(), trust.ok().flatten());
@@ -110,15 +110,15 @@ impl Material {
         ];
         for candidate in candidates.into_iter().flatten() {
             match check(&candidate) {
-                Ok(()) => return Successor { taken: Some(candidate), refusal },
+                Ok(()) => return ReloadResult { taken: Some(candidate), refusal },
                 Err(error) => refusal = refusal.or(Some(error)),
             }
         }
-        Successor { taken: None, refusal }
+        ReloadResult { taken: None, refusal }
     }
 }
 
-impl Successor {
+impl ReloadResult {
     /// Returns the change only if nothing of it is refused.
     pub(super) fn whole(self) -> Result<Option<Material>, SettingError> {
         self.refusal.map_or(Ok(self.taken), Err)

@@ -3,7 +3,7 @@
 
 mod client;
 mod explain;
-mod fitness;
+mod validation;
 mod in_memory;
 mod keys;
 mod link;

@@ -42,7 +42,7 @@ impl Protocols {
         check_java_settings(settings, warnings)?;
         java_properties::check_for_tls()?;
         let of_side = |[of_client, of_server]: [&'static str; 2]| if side == Side::Client { of_client } else { of_server };
-        let wanted = Wanted::of(settings, ENABLED_PROTOCOLS, of_side(java_properties::PROTOCOLS))?;
+        let wanted = ConfiguredNames::of(settings, ENABLED_PROTOCOLS, of_side(java_properties::PROTOCOLS))?;
         let mut versions = select(wanted, &[&TLS12, &TLS13], version_name, warnings)?;
         // In Java, `ssl.protocol` only chooses a client's default suites.
         if stops_at_tls12(settings)? && side == Side::Client && settings.list(CIPHER_SUITES).is_empty() {
@@ -51,7 +51,7 @@ impl Protocols {
                 return Err(settings.error("ssl.protocol", format!("excludes TLSv1.3, the only version in {ENABLED_PROTOCOLS}")));
             }
         }
-        let wanted = Wanted::of(settings, CIPHER_SUITES, of_side(java_properties::CIPHER_SUITES))?;
+        let wanted = ConfiguredNames::of(settings, CIPHER_SUITES, of_side(java_properties::CIPHER_SUITES))?;
         let mut cipher_suites = select(wanted, &PROVIDER.cipher_suites, suite_name, warnings)?;
         cipher_suites.retain(|suite| versions.contains(&suite.version()));
         versions.retain(|version| cipher_suites.iter().any(|suite| suite.version() == *version));
@@ -59,7 +59,7 @@ impl Protocols {
             return Err(settings.error(CIPHER_SUITES, format!("has no suite for the versions in {}", settings.name(ENABLED_PROTOCOLS))));
         }
         let groups = [X25519, SECP256R1, SECP384R1];
-        let kx_groups = select(Wanted::of_java(java_properties::NAMED_GROUPS)?, &groups, group_name, warnings)?;
+        let kx_groups = select(ConfiguredNames::of_java(java_properties::NAMED_GROUPS)?, &groups, group_name, warnings)?;
         Ok(Protocols { provider: Arc::new(CryptoProvider { cipher_suites, kx_groups, ..PROVIDER.clone() }), versions })
     }
 
@@ -113,26 +113,26 @@ fn stops_at_tls12(settings: &Settings) -> Result<bool, SettingError> {
 
 /// The configured protocol, cipher suite or group names, and the property that lists them.
 #[derive(Default)]
-struct Wanted<'a> {
+struct ConfiguredNames<'a> {
     property: String,
     names: Vec<&'a str>,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> ConfiguredNames<'a> {
     /// Reads Kafka's property, falling back to Java's system property.
-    fn of(settings: &'a Settings, key: &str, of_java: &str) -> Result<Wanted<'a>, SettingError> {
+    fn of(settings: &'a Settings, key: &str, of_java: &str) -> Result<ConfiguredNames<'a>, SettingError> {
         let names = settings.list(key);
-        if names.is_empty() { Wanted::of_java(of_java) } else { Ok(Wanted { property: settings.name(key), names }) }
+        if names.is_empty() { ConfiguredNames::of_java(of_java) } else { Ok(ConfiguredNames { property: settings.name(key), names }) }
     }
 
-    fn of_java(name: &str) -> Result<Wanted<'a>, SettingError> {
-        Ok(java_properties::get(name)?.map(|option| Wanted { property: option.to_string(), names: option.list() }).unwrap_or_default())
+    fn of_java(name: &str) -> Result<ConfiguredNames<'a>, SettingError> {
+        Ok(java_properties::get(name)?.map(|option| ConfiguredNames { property: option.to_string(), names: option.list() }).unwrap_or_default())
     }
 }
 
 /// Returns the items that are wanted, in that order, or all if the list is empty.
-fn select<T: Copy>(wanted: Wanted<'_>, all: &[T], name: fn(T) -> String, warnings: &mut Vec<String>) -> Result<Vec<T>, SettingError> {
-    let Wanted { property, names } = wanted;
+fn select<T: Copy>(wanted: ConfiguredNames<'_>, all: &[T], name: fn(T) -> String, warnings: &mut Vec<String>) -> Result<Vec<T>, SettingError> {
+    let ConfiguredNames { property, names } = wanted;
     let find = |wanted: &str| all.iter().copied().find(|item| name(*item).eq_ignore_ascii_case(wanted));
     let selected: Vec<T> = names.iter().copied().filter_map(find).collect();
     let skipped = names.into_iter().filter(|wanted| find(wanted).is_none()).collect::<Vec<_>>().join(", ");

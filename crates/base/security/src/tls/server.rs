@@ -18,7 +18,7 @@ use rustls::server::NoServerSessionStorage;
 use rustls::{NamedGroup, ServerConfig};
 
 use super::explain::explain;
-use super::fitness::{Duties, MAPPING_RULES};
+use super::validation::{TlsUsage, MAPPING_RULES};
 use super::keys::{self, Keys};
 use super::material::Material;
 use super::protocols::Protocols;
@@ -147,7 +147,7 @@ impl ServerTls {
     }
 
     fn load_changes(&self, settings: &Settings) -> Result<Option<Material>, SettingError> {
-        let (old, duties) = (self.material(), Duties { serves: true, ..Duties::default() });
+        let (old, duties) = (self.material(), TlsUsage { serves: true, ..TlsUsage::default() });
         old.successor(settings, |new| self.check_change(new, settings).and_then(|()| duties.check_change(&old, new, settings))).whole()
     }
 

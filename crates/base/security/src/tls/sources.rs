@@ -31,8 +31,8 @@ const KEY_PASSWORD: &str = "ssl.key.password";
 const TRUSTSTORE_PASSWORD: &str = "ssl.truststore.password";
 
 /// The properties that [`Sources::of_keys`] and [`Sources::of_trust`] read.
-pub(super) const OF_KEYS: [&[&str]; 3] = [KEY, CHAIN, &[KEYSTORE_PASSWORD, KEY_PASSWORD]];
-pub(super) const OF_TRUST: [&[&str]; 2] = [TRUST, &[TRUSTSTORE_PASSWORD, revocation::PROPERTY]];
+pub(super) const KEY_PROPERTIES: [&[&str]; 3] = [KEY, CHAIN, &[KEYSTORE_PASSWORD, KEY_PASSWORD]];
+pub(super) const TRUST_PROPERTIES: [&[&str]; 2] = [TRUST, &[TRUSTSTORE_PASSWORD, revocation::PROPERTY]];
 
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
@@ -136,7 +136,7 @@ impl<'a> Sources<'a> {
             (None, _) => return Ok(None),
         };
         let are_partial = self.settings.boolean(revocation::PARTIAL, false)?;
-        let revocations = Revocations { lists: self.revocation_lists()?, cover_authorities: demand_for_lists()?.is_some(), are_partial };
+        let revocations = Revocations { lists: self.revocation_lists()?, cover_authorities: revocation_property()?.is_some(), are_partial };
         Ok(Some(Trust { certificates, property, revocations }))
     }
 
@@ -209,7 +209,7 @@ pub(super) fn system_trust() -> Trust {
 }
 
 /// Returns the Java system property that enables revocation checking, if set.
-pub(super) fn demand_for_lists() -> Result<Option<&'static SystemProperty>, SettingError> {
+pub(super) fn revocation_property() -> Result<Option<&'static SystemProperty>, SettingError> {
     let options = java_properties::all()?;
     Ok(java_properties::REVOCATION.into_iter().filter_map(|name| options.get(name)).find(|option| option.is_true()))
 }

@@ -15,16 +15,16 @@ use crate::x509::trust::Trust;
 /// Java refuses handshake messages above 32 KiB.
 const MAX_AUTHORITIES_BYTES: usize = 30_000;
 
-type Verdict = Result<HandshakeSignatureValid, Error>;
+type VerifyResult = Result<HandshakeSignatureValid, Error>;
 
 /// The methods that both of rustls' traits have.
 macro_rules! signature_methods {
     () => {
-        fn verify_tls12_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Verdict {
+        fn verify_tls12_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> VerifyResult {
             verify_tls12(message, &public_key(own)?, signed)
         }
 
-        fn verify_tls13_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Verdict {
+        fn verify_tls13_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> VerifyResult {
             verify_tls13_signature_with_raw_key(message, &public_key(own)?.der.into(), signed, &PROVIDER.signature_verification_algorithms)
         }
 
@@ -100,7 +100,7 @@ fn public_key(certificate: &[u8]) -> Result<PublicKey, CertificateError> {
 }
 
 /// rustls' function for this refuses certificates of version 1.
-fn verify_tls12(message: &[u8], key: &PublicKey, signed: &DigitallySignedStruct) -> Verdict {
+fn verify_tls12(message: &[u8], key: &PublicKey, signed: &DigitallySignedStruct) -> VerifyResult {
     let known = PROVIDER.signature_verification_algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
     let (_, algorithms) = known.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
     key.verifies(algorithms, message, signed.signature())

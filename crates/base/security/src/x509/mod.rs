@@ -4,7 +4,7 @@ pub(crate) mod certificate;
 mod constraints;
 mod ecdsa;
 pub(crate) mod host_name;
-pub(crate) mod lost_lists;
+pub(crate) mod missing_crls;
 pub mod mapping_rules;
 pub mod name;
 mod policies;

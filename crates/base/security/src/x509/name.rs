@@ -84,10 +84,10 @@ pub(crate) fn printable(text: &str) -> String {
 }
 
 /// A relative distinguished name (RDN): attribute values with their object identifiers.
-pub(super) type Part = Vec<(String, Vec<u8>)>;
+pub(super) type Rdn = Vec<(String, Vec<u8>)>;
 
 /// Returns a name's RDNs from the root down, normalized for bytewise comparison.
-pub(super) fn parts(der: &[u8]) -> Option<Vec<Part>> {
+pub(super) fn parts(der: &[u8]) -> Option<Vec<Rdn>> {
     const UNIVERSAL: u8 = 0x1c;
     let attribute = |attribute: Value<'_>| {
         let [oid, value] = attribute.items()?[..] else { return None };
@@ -98,7 +98,7 @@ pub(super) fn parts(der: &[u8]) -> Option<Vec<Part>> {
     };
     let mut parts = Vec::new();
     for part in Value::read(der)?.items()? {
-        let mut part: Part = part.items()?.into_iter().map(attribute).collect::<Option<_>>()?;
+        let mut part: Rdn = part.items()?.into_iter().map(attribute).collect::<Option<_>>()?;
         part.shared_sort();
         parts.push(part);
     }

@@ -25,7 +25,7 @@ pub(crate) struct RevocationList {
     pub(crate) next_update: Option<i64>,
     /// The revoked serial numbers, sorted.
     serials: Vec<Vec<u8>>,
-    scope: Scope,
+    scope: CrlScope,
     signature: Signature,
     /// The key that is known to have signed the list, so that a long list is hashed only once.
     signer: OnceLock<Vec<u8>>,
@@ -33,7 +33,7 @@ pub(crate) struct RevocationList {
 
 /// The subset of a CA's certificates that a CRL covers.
 #[derive(Debug, Default)]
-struct Scope {
+struct CrlScope {
     /// A certificate must name one of these as its distribution point, unless there are none.
     points: Vec<Vec<u8>>,
     /// Whether the CRL covers only CA certificates, or only end-entity certificates.
@@ -52,7 +52,7 @@ pub(crate) struct Revocations {
 
 /// How strictly a certificate is checked against the CRLs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Demand {
+pub(crate) enum CrlCheck {
     Nothing,
     /// A CRL must cover the certificate, but may list it as revoked.
     Coverage,
@@ -64,11 +64,11 @@ impl RevocationList {
     pub(crate) fn parse(der: &[u8]) -> Result<RevocationList, String> {
         const DAMAGED: &str = "is not a revocation list in PEM or DER, or is damaged";
         let (_, parsed) = CertificateRevocationList::from_der(der).ok().filter(|(rest, _)| rest.is_empty()).ok_or(DAMAGED)?;
-        let mut scope = Scope::default();
+        let mut scope = CrlScope::default();
         for extension in parsed.extensions().iter().chain(parsed.iter_revoked_certificates().flat_map(|entry| entry.extensions())) {
             match ber::oid(extension.oid.as_bytes()).ok_or(DAMAGED)?.as_str() {
                 ISSUING_DISTRIBUTION_POINT => {
-                    scope = Scope::parse(extension.value).ok_or("has a list that is indirect or only for some reasons: use a full list")?;
+                    scope = CrlScope::parse(extension.value).ok_or("has a list that is indirect or only for some reasons: use a full list")?;
                 }
                 DELTA_INDICATOR => return Err("has a delta list, which is not supported: use a full list".to_owned()),
                 oid if extension.critical => return Err(format!("has a list with the unknown critical extension {oid}")),
@@ -105,9 +105,9 @@ impl RevocationList {
     }
 }
 
-impl Scope {
-    fn parse(encoded: &[u8]) -> Option<Scope> {
-        let mut scope = Scope::default();
+impl CrlScope {
+    fn parse(encoded: &[u8]) -> Option<CrlScope> {
+        let mut scope = CrlScope::default();
         for field in Value::read(encoded)?.items()? {
             match (field.tag, field.content) {
                 (0xa0, _) => scope.points = field.item(0)?.items()?.iter().map(|name| name.encoded.to_vec()).collect(),
@@ -128,8 +128,8 @@ impl Scope {
 
 impl Revocations {
     /// Checks a certificate path against the CRLs. Errors complete "the certificate …".
-    pub(super) fn check(&self, path: &[&Certificate], demand: Demand, now: i64) -> Result<(), String> {
-        if self.lists.is_empty() || demand == Demand::Nothing {
+    pub(super) fn check(&self, path: &[&Certificate], demand: CrlCheck, now: i64) -> Result<(), String> {
+        if self.lists.is_empty() || demand == CrlCheck::Nothing {
             return Ok(());
         }
         for (at, certificate) in path.iter().enumerate() {
@@ -138,7 +138,7 @@ impl Revocations {
             let needs_list = issuer.is_some() && ((at == 0 && !self.are_partial) || self.cover_authorities || !lists.is_empty());
             // A trusted certificate needs no list, but a list can still revoke it.
             lists.retain(|list| issuer.is_none_or(|issuer| list.is_signed_by(issuer)));
-            if demand == Demand::NotRevoked && lists.iter().any(|list| list.names(certificate)) {
+            if demand == CrlCheck::NotRevoked && lists.iter().any(|list| list.names(certificate)) {
                 return Err(if at == 0 { "is revoked".to_owned() } else { format!("is below {}, which is revoked", certificate.subject) });
             }
             lists.retain(|list| list.scope.covers(certificate));

@@ -8,7 +8,7 @@ fn map(rules: &str, subject: &str) -> Result<String, String> {
 }
 
 #[test]
-fn subjects_and_users_are_those_of_java() {
+fn subject_names_and_principals_match_java() {
     for line in include_str!("../../../../../tests/golden/tls/names.jsonl").lines() {
         let (hex, subject, rules, user): (String, String, String, Option<String>) = serde_json::from_str(line).unwrap();
         let der: Vec<u8> = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
@@ -18,7 +18,7 @@ fn subjects_and_users_are_those_of_java() {
 }
 
 #[test]
-fn expressions_are_those_of_java() {
+fn mapping_rule_regexes_match_java() {
     for line in include_str!("../../../../../tests/golden/regex/cases.jsonl").lines() {
         let (regex, subject, matches, replacement, _, all): (String, String, bool, String, String, String) =
             serde_json::from_str(line).unwrap();
@@ -28,7 +28,7 @@ fn expressions_are_those_of_java() {
 }
 
 #[test]
-fn rules_say_why_they_give_no_name() {
+fn failed_principal_mapping_reports_its_reason() {
     for (rules, error) in [
         ("RULE:CN=(.*)//", "ssl.principal.mapping.rules gives an empty name to \"CN=a\""),
         ("RULE:CN/x/", "ssl.principal.mapping.rules has no rule for \"CN=a\""),

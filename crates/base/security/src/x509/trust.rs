@@ -20,14 +20,14 @@ use rustls::{CertificateError, OtherError};
 
 use super::certificate::{Certificate, PublicKey, Side};
 use super::name::printable;
-use super::revocation::{Demand, Revocations};
+use super::revocation::{CrlCheck, Revocations};
 use super::{constraints, host_name, policies};
 
 /// Limits on the verification work that a peer can cause.
 const MAX_CHAIN_LENGTH: usize = 10;
 const MAX_SIGNATURES: usize = 32;
 /// The cost, in ordinary signatures, of one that needs the slow fallback instead of ring.
-const SLOW_SIGNATURE: usize = 6;
+const SLOW_SIGNATURE_COST: usize = 6;
 
 #[derive(Debug)]
 pub(crate) struct Trust {
@@ -59,7 +59,7 @@ impl Trust {
         let own = Certificate::parse(own).ok_or(CertificateError::BadEncoding)?;
         let others: Vec<_> = others.iter().filter_map(|der| Certificate::parse(der)).collect();
         check_dates(&own, time)?;
-        let path = self.find_path(&own, &others, side, time.as_secs() as i64, Demand::NotRevoked).map_err(refusal)?;
+        let path = self.find_path(&own, &others, side, time.as_secs() as i64, CrlCheck::NotRevoked).map_err(refusal)?;
         // Name constraints do not cover the CN, so use it only for a host that they allow.
         host.map_or(Ok(()), |host| host_name::check(&own, host, constraints::allow_host(&path, host)).map_err(refusal))
     }
@@ -71,12 +71,12 @@ impl Trust {
         others: &'a [Certificate],
         side: Side,
         now: i64,
-        demand: Demand,
+        demand: CrlCheck,
     ) -> Result<Vec<&'a Certificate>, String> {
         if others.len() >= MAX_CHAIN_LENGTH {
             return Err(too_long());
         }
-        let mut search = Search { trust: self, others, side, now, demand, path: vec![own], signatures_left: MAX_SIGNATURES };
+        let mut search = PathSearch { trust: self, others, side, now, demand, path: vec![own], signatures_left: MAX_SIGNATURES };
         let is_trusted = self.certificates.iter().any(|trusted| trusted.der == own.der);
         let found = check_use(own, side).and_then(|()| if is_trusted { search.check_path() } else { search.extend(own) });
         found.map(|()| search.path).map_err(|problem| format!("the certificate {} {problem}", own.subject))
@@ -119,18 +119,18 @@ fn extension_problem(certificate: &Certificate) -> Option<String> {
 }
 
 /// A depth-first search for a certificate path. Errors complete "the certificate …".
-struct Search<'a> {
+struct PathSearch<'a> {
     trust: &'a Trust,
     others: &'a [Certificate],
     side: Side,
     now: i64,
-    demand: Demand,
+    demand: CrlCheck,
     /// Begins with the peer's own certificate. Each one is signed by the next.
     path: Vec<&'a Certificate>,
     signatures_left: usize,
 }
 
-impl Search<'_> {
+impl PathSearch<'_> {
     /// Extends the path, which ends with `last`, until it reaches the truststore.
     fn extend(&mut self, last: &Certificate) -> Result<(), String> {
         let trusted = self.trust.certificates.iter().map(|issuer| (issuer, true));
@@ -153,7 +153,7 @@ impl Search<'_> {
     }
 
     fn check_signature(&mut self, certificate: &Certificate, issuer: &Certificate) -> Result<(), String> {
-        let cost = if certificate.signature.slow_scheme(&issuer.public_key).is_some() { SLOW_SIGNATURE } else { 1 };
+        let cost = if certificate.signature.slow_scheme(&issuer.public_key).is_some() { SLOW_SIGNATURE_COST } else { 1 };
         self.signatures_left = self.signatures_left.checked_sub(cost).ok_or("has too many possible issuers")?;
         let name = &issuer.subject;
         match certificate.is_signed_by(issuer) {

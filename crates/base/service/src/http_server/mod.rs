@@ -1,5 +1,5 @@
 //! The HTTP server behind every HTTP port. It enforces the security checks and limits, so no API
-//! can omit one. This file serves connections, `seats` limits them, and `requests` checks each
+//! can omit one. This file serves connections, `slots` limits them, and `requests` checks each
 //! request. Every port also serves [`crate::endpoint`].
 //!
 //! Invariant: a client must log in before the server reads its body.
@@ -7,7 +7,7 @@
 
 mod http2;
 mod requests;
-mod seats;
+mod slots;
 
 use std::convert::Infallible;
 use std::io;
@@ -33,13 +33,13 @@ use tokio::time::{sleep, timeout};
 
 use self::http2::Opened;
 use self::requests::Admitted;
-use self::seats::{Seat, Seats};
-use crate::browsers::{Browsers, Names};
-use crate::endpoint::{Failure, Observed, Pending};
+use self::slots::{Slot, ConnectionSlots};
+use crate::browsers::{CrossSiteGuard, AllowedHosts};
+use crate::endpoint::{Failure, Monitored, Pending};
 use crate::logins::Logins;
 use crate::open_files;
 use crate::routes::Rules;
-use crate::shares::Shares;
+use crate::shares::FairQuota;
 use crate::streamed::Outgoing;
 use crate::throttle::Throttle;
 
@@ -54,11 +54,11 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the requests in progress may take when the server stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an evicted connection may take to finish its last response.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A REST API.
-pub trait Api: Observed {
+pub trait Api: Monitored {
     /// Returns the rules of the route that [`Api::answer`] would take, if the API has one.
     fn rules(&self, method: &Method, path: &str) -> Option<Rules>;
 
@@ -96,7 +96,7 @@ pub struct Limits {
 
 impl Limits {
     /// Returns the default limits, with connections capped at 1/`divisor` of the open file limit.
-    pub fn with_part_of_files(divisor: usize) -> Limits {
+    pub fn with_fd_fraction(divisor: usize) -> Limits {
         Limits {
             connections: (open_files::limit() / divisor).clamp(16, 10_000),
             keeps_alive: true,
@@ -120,7 +120,7 @@ pub struct Cors {
 pub struct Options {
     /// The server's name in the log.
     pub name: &'static str,
-    pub names: Names,
+    pub names: AllowedHosts,
     pub logins: Option<Logins>,
     pub cors: Option<Cors>,
     pub limits: Limits,
@@ -160,7 +160,7 @@ pub async fn bind(host: &str, port: u16, url: &str) -> Result<TcpListener, BindE
 /// What the requests of one connection share.
 struct Client {
     address: SocketAddr,
-    seat: Arc<Seat>,
+    slot: Arc<Slot>,
     is_encrypted: bool,
     lacks_tls: bool,
     may_upgrade: bool,
@@ -172,13 +172,13 @@ struct Client {
 struct Server {
     api: Arc<dyn Api>,
     options: Options,
-    browsers: Browsers,
+    browsers: CrossSiteGuard,
     throttle: Throttle,
-    seats: Arc<Seats>,
-    requests: Arc<Shares>,
+    pool: Arc<ConnectionSlots>,
+    requests: Arc<FairQuota>,
     /// The memory quota for request bodies, in bytes.
-    bodies: Arc<Shares>,
-    responses: Arc<Shares>,
+    bodies: Arc<FairQuota>,
+    responses: Arc<FairQuota>,
     stopping: watch::Sender<bool>,
 }
 
@@ -190,12 +190,12 @@ pub fn serve(api: Arc<dyn Api>, options: Options, listeners: Vec<Listener>, stop
     let Limits { connections, body_bytes, all_bodies_bytes, .. } = options.limits;
     let server = Arc::new(Server {
         api,
-        browsers: Browsers::new(options.names.clone(), origins, is_local),
+        browsers: CrossSiteGuard::new(options.names.clone(), origins, is_local),
         throttle: Throttle::default(),
-        seats: Seats::new(connections, MAX_CONNECTIONS_BEFORE_LOGIN),
-        requests: Shares::new(connections),
-        bodies: Shares::new(all_bodies_bytes.max(body_bytes.saturating_mul(2))),
-        responses: Shares::new(ALL_RESPONSES_BYTES),
+        pool: ConnectionSlots::new(connections, MAX_CONNECTIONS_BEFORE_LOGIN),
+        requests: FairQuota::new(connections),
+        bodies: FairQuota::new(all_bodies_bytes.max(body_bytes.saturating_mul(2))),
+        responses: FairQuota::new(ALL_RESPONSES_BYTES),
         stopping: watch::Sender::new(false),
         options,
     });
@@ -218,8 +218,8 @@ impl Server {
             loop {
                 match socket.accept().await {
                     Ok((stream, address)) => {
-                        let seat = self.seats.take(address.ip()).await;
-                        connections.spawn(Arc::clone(&self).serve_connection(stream, address, seat, tls.clone()));
+                        let slot = self.pool.take(address.ip()).await;
+                        connections.spawn(Arc::clone(&self).serve_connection(stream, address, slot, tls.clone()));
                     }
                     Err(error) => {
                         self.api.report(Failure::Accept(error));
@@ -237,18 +237,18 @@ impl Server {
         while connections.join_next().await.is_some() {}
     }
 
-    async fn serve_connection(self: Arc<Self>, stream: TcpStream, address: SocketAddr, seat: Arc<Seat>, tls: Option<Arc<ServerTls>>) {
+    async fn serve_connection(self: Arc<Self>, stream: TcpStream, address: SocketAddr, slot: Arc<Slot>, tls: Option<Arc<ServerTls>>) {
         let _ = stream.set_nodelay(true);
         let Limits { read_timeout, keeps_alive, .. } = self.options.limits;
         if self.api.streams() {
             // TCP keepalive detects a client that vanishes during an idle stream.
             let _ = sockopt::set_socket_keepalive(&stream, true).and_then(|()| sockopt::set_tcp_keepidle(&stream, STALL_TIMEOUT));
         }
-        let opening = self.step(address, &seat, http2::open(tls.as_deref(), stream, self.api.streams()));
+        let opening = self.step(address, &slot, http2::open(tls.as_deref(), stream, self.api.streams()));
         let Some(Opened { mut stream, is_encrypted, is_http2 }) = opening.await else { return };
         let client = Arc::new(Client {
             address,
-            seat,
+            slot,
             is_encrypted,
             lacks_tls: tls.is_some() && !is_encrypted,
             may_upgrade: self.api.streams() && !is_encrypted,
@@ -278,7 +278,7 @@ impl Server {
             self.drive(&client, pin!(connection), |connection| connection.graceful_shutdown()).await;
             let Some(mut admitted) = client.upgrading.lock().take() else { return };
             let upgrading = http2::upgraded(hyper::upgrade::on(&mut admitted.request));
-            let Some(upgraded) = self.step(address, &client.seat, upgrading).await else { return };
+            let Some(upgraded) = self.step(address, &client.slot, upgrading).await else { return };
             (stream, *admitted.request.version_mut()) = (upgraded, Version::HTTP_2);
             *first.lock() = Some(admitted);
         }
@@ -289,7 +289,7 @@ impl Server {
     }
 
     /// Runs a handshake, unless it times out or the connection is evicted.
-    async fn step<T>(&self, address: SocketAddr, seat: &Seat, handshake: impl Future<Output = io::Result<T>>) -> Option<T> {
+    async fn step<T>(&self, address: SocketAddr, slot: &Slot, handshake: impl Future<Output = io::Result<T>>) -> Option<T> {
         let failure = tokio::select! {
             biased;
             done = timeout(self.options.limits.read_timeout, handshake) => match done {
@@ -297,7 +297,7 @@ impl Server {
                 Ok(Err(error)) => Failure::Handshake(address, error),
                 Err(_) => Failure::TooLong(address),
             },
-            () = seat.must_leave() => Failure::Silent(address),
+            () = slot.must_leave() => Failure::Evicted(address),
             () = self.stopped() => return None,
         };
         self.api.report(failure);
@@ -314,19 +314,19 @@ impl Server {
                     close(connection.as_mut());
                     break connection.await;
                 }
-                () = client.seat.must_leave() => {
+                () = client.slot.must_leave() => {
                     // A request may have arrived since it was chosen for eviction.
-                    let mut may_stay = client.seat.is_admitted() || client.seat.is_busy();
+                    let mut may_stay = client.slot.is_admitted() || client.slot.is_busy();
                     close(connection.as_mut());
                     while may_stay {
-                        if timeout(LEAVE_TIMEOUT, &mut connection).await.is_ok() {
+                        if timeout(EVICTION_TIMEOUT, &mut connection).await.is_ok() {
                             return;
                         }
-                        may_stay = client.seat.is_busy();
+                        may_stay = client.slot.is_busy();
                     }
-                    return self.api.report(Failure::Silent(client.address));
+                    return self.api.report(Failure::Evicted(client.address));
                 }
-                () = sleep(STALL_TIMEOUT) => if !client.has_asked.swap(false, Ordering::Relaxed) && !client.seat.is_busy() {
+                () = sleep(STALL_TIMEOUT) => if !client.has_asked.swap(false, Ordering::Relaxed) && !client.slot.is_busy() {
                     return self.api.report(Failure::TooLong(client.address));
                 },
             }

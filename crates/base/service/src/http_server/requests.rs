@@ -13,14 +13,14 @@ use ottla_security::acl::Resource;
 use ottla_wire::protocol::acls::AclOperation;
 use tokio::time::timeout;
 
-use super::seats::Lease;
+use super::slots::Lease;
 use super::{Client, Server, http2};
 use crate::caller::Caller;
 use crate::endpoint;
-use crate::logins::Unwelcome;
+use crate::logins::AuthError;
 use crate::routes::{CHANGES, Effect, READS, Rules};
-use crate::shares::{Holder, Share};
-use crate::streamed::{Held, Upload};
+use crate::shares::{ClientKey, Share};
+use crate::streamed::{BusyGuard, Upload};
 
 /// The server stops reading a refused body when nothing arrives for this long.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -37,12 +37,12 @@ pub(super) struct Admitted {
 }
 
 /// The body of a response, which holds a share of the memory until it is written.
-struct Counted {
+struct MeteredBody {
     body: Bytes,
     _share: Share,
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for MeteredBody {
     fn as_ref(&self) -> &[u8] {
         &self.body
     }
@@ -107,7 +107,7 @@ impl Server {
             return endpoint::answer(&*self.api, &request).await;
         }
         request.extensions_mut().insert(caller.clone());
-        request.extensions_mut().insert::<Held>(Arc::new(lease));
+        request.extensions_mut().insert::<BusyGuard>(Arc::new(lease));
         if rules.is_upload {
             return self.call(Admitted { request: Upload::attach(request), effect: rules.effect, memory: None }).await;
         }
@@ -145,7 +145,7 @@ impl Server {
         let path = request.uri().path();
         // A kubelet has no certificate and no secret, and must get an answer from a busy server.
         if endpoint::is_probe(path) && rules.is_open && !request.headers().contains_key(header::ORIGIN) {
-            return Ok((caller, client.seat.lease(false, None)));
+            return Ok((caller, client.slot.lease(false, None)));
         }
         if client.lacks_tls {
             let (status, message) = self.api.refusal_without_tls();
@@ -157,23 +157,23 @@ impl Server {
         if let Some(logins) = needed {
             let _waiting = self.request_share(&caller.holder())?;
             let rights = logins.check(&self.throttle, &caller).await.map_err(|unwelcome| match unwelcome {
-                Unwelcome::Unknown(why) => {
+                AuthError::Unknown(why) => {
                     caller.refused(why);
                     (StatusCode::UNAUTHORIZED, "Unauthorized".to_owned())
                 }
-                Unwelcome::LacksRole => (StatusCode::FORBIDDEN, "User cannot access the resource.".to_owned()),
-                Unwelcome::Unchecked(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("The brokers cannot check the login: {error}")),
+                AuthError::LacksRole => (StatusCode::FORBIDDEN, "User cannot access the resource.".to_owned()),
+                AuthError::Unchecked(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("The brokers cannot check the login: {error}")),
             })?;
-            caller = caller.with_rights(rights);
+            caller = caller.with_permissions(rights);
         }
         if let Some(operation) = rules.needs {
             caller.require(operation, Resource::CLUSTER).map_err(|denied| (StatusCode::FORBIDDEN, denied.0))?;
         }
         let share = self.request_share(&caller.holder())?;
-        Ok((caller, client.seat.lease(needed.is_some() || logins.is_none(), Some(share))))
+        Ok((caller, client.slot.lease(needed.is_some() || logins.is_none(), Some(share))))
     }
 
-    fn request_share(&self, holder: &Holder) -> Result<Share, Refusal> {
+    fn request_share(&self, holder: &ClientKey) -> Result<Share, Refusal> {
         self.requests.take(holder, 1).ok_or_else(|| {
             let limits = format!("{} for one client, and {} for all", self.requests.for_one(), self.options.limits.connections);
             (StatusCode::TOO_MANY_REQUESTS, format!("The limit of requests in progress is reached ({limits}); try again"))
@@ -191,17 +191,17 @@ impl Server {
     }
 
     pub(super) async fn call(&self, Admitted { request, effect, memory }: Admitted) -> Response<Bytes> {
-        let (caller, lease) = (Caller::of(&request), request.extensions().get::<Held>().cloned());
+        let (caller, lease) = (Caller::of(&request), request.extensions().get::<BusyGuard>().cloned());
         let mut response = if effect == Effect::Reads {
             let response = self.api.answer(request).await;
-            note(&caller, effect, response.status());
+            audit_result(&caller, effect, response.status());
             self.counted(&caller, response)
         } else {
             let (api, lease) = (Arc::clone(&self.api), lease.clone());
             let answering = tokio::spawn(async move {
                 let _held = (memory, lease);
                 let response = api.answer(request).await;
-                note(&caller, effect, response.status());
+                audit_result(&caller, effect, response.status());
                 response
             });
             answering.await.unwrap_or_else(|_| self.api.refusal(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error"))
@@ -218,7 +218,7 @@ impl Server {
             return response;
         }
         match self.responses.take(&caller.holder(), response.body().len().min(self.responses.for_one())) {
-            Some(share) => response.map(|body| Bytes::from_owner(Counted { body, _share: share })),
+            Some(share) => response.map(|body| Bytes::from_owner(MeteredBody { body, _share: share })),
             None => {
                 let message = "The limit of memory for responses that are not read yet is reached; try again";
                 self.refuse(caller, (StatusCode::SERVICE_UNAVAILABLE, message.to_owned()))
@@ -252,7 +252,7 @@ impl Server {
 }
 
 /// Writes the audit log entry for a change, or for a denial by the API.
-fn note(caller: &Caller, effect: Effect, status: StatusCode) {
+fn audit_result(caller: &Caller, effect: Effect, status: StatusCode) {
     let is_guard = matches!(status.as_u16(), 401 | 403 | 413 | 429);
     if is_guard || (effect == Effect::Changes && status.is_client_error()) {
         caller.refused(&status.to_string());

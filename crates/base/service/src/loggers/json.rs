@@ -6,7 +6,7 @@
 use std::fmt::Debug;
 use std::io::Write;
 
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::common::loggers::logger_name;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
@@ -58,7 +58,7 @@ fn line(event: &Event<'_>) -> String {
     fields.0.insert("level".to_owned(), metadata.level().as_str().into());
     fields.0.insert("target".to_owned(), logger_name(metadata.target()).into());
     event.record(&mut fields);
-    format!("{}\n", inert::line(&Value::Object(fields.0).to_string()))
+    format!("{}\n", escape::line(&Value::Object(fields.0).to_string()))
 }
 
 impl<S: Subscriber> Layer<S> for Lines {

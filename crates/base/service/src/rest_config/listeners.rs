@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_name_for_other_machines_opens_the_port() {
+    fn binds_all_addresses_only_for_a_remote_advertised_host() {
         for local in [None, Some(" "), Some("LocalHost"), Some("a.localhost"), Some("127.0.0.1"), Some("[::1]")] {
             assert_eq!(default_host("key", local, true), "localhost");
         }
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn another_port_keeps_the_listener_with_tls() {
+    fn port_override_keeps_the_tls_listener() {
         let moved = |urls: &str, protocols: &str| {
             let properties = [("listeners", urls), ("listener.protocol.map", protocols)];
             on_port(&BTreeMap::from(properties.map(|(key, value)| (key.to_owned(), value.to_owned()))), 9)

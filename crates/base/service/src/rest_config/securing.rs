@@ -11,7 +11,7 @@ use crate::variables;
 
 type Properties = BTreeMap<String, String>;
 
-const BEGINNINGS: [&str; 18] = [
+const SECURITY_PREFIXES: [&str; 18] = [
     "access.control.",
     "admin.listeners",
     "allow.connectors",
@@ -46,7 +46,7 @@ const MAY_BE_EMPTY: [&str; 7] = [
 
 pub fn secures(key: &str) -> bool {
     let mut tails = std::iter::successors(Some(key), |key| Some(key.split_once('.')?.1));
-    BEGINNINGS.iter().any(|start| key.starts_with(start)) || tails.any(|tail| PARTS.iter().any(|part| tail.starts_with(part)))
+    SECURITY_PREFIXES.iter().any(|start| key.starts_with(start)) || tails.any(|tail| PARTS.iter().any(|part| tail.starts_with(part)))
 }
 
 /// Fails if an empty value in `above` would erase a security setting in `below`.
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_empty_value_removes_nothing_that_secures() {
+    fn empty_override_cannot_erase_a_security_setting() {
         let is_refused = |key: &str| {
             let with = |value: &str| Properties::from([(key.to_owned(), value.to_owned())]);
             assert!(overlay(&mut with("a"), with("b")).is_ok() && overlay(&mut Properties::new(), with("")).is_ok());

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rules_differ_only_for_odd_brackets() {
+    fn bracket_modes_differ_only_for_malformed_brackets() {
         let hosts = [
             ("h:1", [Some("h"); 3]),
             (":1", [Some(""); 3]),

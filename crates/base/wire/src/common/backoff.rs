@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_the_longest_however_many_failures_there_are() {
+    fn backoff_doubles_up_to_the_maximum_without_overflow() {
         let backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
         assert_eq!([0, 1, 2, 3, 32, u32::MAX].map(|failures| backoff.exact(failures).as_secs()), [1, 2, 4, 5, 5, 5]);
         let endless = Backoff::new(Duration::MAX / 2, Duration::MAX);

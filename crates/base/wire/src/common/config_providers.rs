@@ -270,7 +270,7 @@ mod tests {
     ];
 
     #[test]
-    fn each_provider_answers() {
+    fn each_provider_resolves_references() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         std::fs::write(dir.path().join("x.properties"), "a=1\nb\\:c=2\n").expect("written");
         let at = dir.path().display();
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_provider_answers_stays_and_is_named() {
+    fn unresolved_reference_is_kept_and_reported() {
         let (values, kept) =
             resolved(&[("log.dirs", "x/${env:DIR}"), ("y", "${DIR} $ ${env"), ("z", "${a}${b:c}")]).expect("nothing to do");
         assert_eq!((&*values["log.dirs"], &*values["y"], &*values["z"]), ("x/${env:DIR}", "${DIR} $ ${env", "${a}${b:c}"));
@@ -294,22 +294,22 @@ mod tests {
     }
 
     #[test]
-    fn allowlists_hold() {
+    fn allowlists_are_enforced() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         std::fs::create_dir(dir.path().join("in")).expect("created");
         std::fs::write(dir.path().join("out.properties"), "a=1\n").expect("written");
         let at = dir.path().display().to_string();
         let inside = format!("{at}/in");
-        let detour = format!("${{file:{at}/in/../out.properties:a}}");
+        let indirect = format!("${{file:{at}/in/../out.properties:a}}");
         let given = [
             ("config.providers", "env,file"),
             ("config.providers.env.param.allowlist.pattern", "CARGO"),
             ("config.providers.file.param.allowed.paths", &inside),
             ("x", "${env:CARGO_MANIFEST_DIR}"),
-            ("y", &detour),
+            ("y", &indirect),
         ];
         let (values, kept) = resolved(&[&CLASS[..], &given].concat()).expect("resolved");
-        assert_eq!((&*values["x"], &*values["y"], kept.len()), ("${env:CARGO_MANIFEST_DIR}", &*detour, 2));
+        assert_eq!((&*values["x"], &*values["y"], kept.len()), ("${env:CARGO_MANIFEST_DIR}", &*indirect, 2));
         let relative = [("config.providers", "file"), ("config.providers.file.param.allowed.paths", "in")];
         assert!(resolved(&[&CLASS[..], &relative].concat()).expect_err("relative").ends_with("Path in is not absolute"));
     }

@@ -11,7 +11,7 @@ pub fn one_line(error: &anyhow::Error) -> String {
             line = format!("{line}: {text}");
         }
     }
-    super::inert::line(&line).into_owned()
+    super::escape::line(&line).into_owned()
 }
 
 #[cfg(test)]

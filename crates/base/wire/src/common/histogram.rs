@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_since_is_told_apart() {
+    fn since_returns_only_newer_observations() {
         let histogram = observed([900, 900]);
         let earlier = histogram.read();
         histogram.observe(Duration::from_millis(80));

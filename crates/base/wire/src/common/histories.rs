@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_environment_says_how_many_and_from_where() {
+    fn environment_sets_count_and_first_seed() {
         assert_eq!(Seeds::wanted(100, |_| None), Seeds { first: 0, count: 100 });
         let variables = |name: &str| Some(if name == "OTTLA_SEED" { "7" } else { "3" }.to_owned());
         assert_eq!(Seeds::wanted(100, variables), Seeds { first: 7, count: 3 });
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_says_how_to_see_it_again() {
+    fn failure_prints_how_to_reproduce_it() {
         let failed = catch_unwind(|| Seeds { first: 0, count: 9 }.play("some::histories", |seed| assert!(seed < 4)));
         let text = failed.expect_err("seed 4 fails");
         let text = text.downcast_ref::<String>().expect("a text");

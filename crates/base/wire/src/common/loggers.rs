@@ -13,7 +13,7 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use super::inert;
+use super::escape;
 use super::sort::SharedSort;
 
 /// The crates of the workspace, and the names that programs use for them. The modules of
@@ -83,9 +83,15 @@ pub const MOVED: [(&str, &str); 20] = [
 /// code. Add a line when you move or rename a module that logs.
 const RELOCATED: &[(&str, &str)] = &[
     ("ottla_bucket", "ottla_object_storage"),
+    ("ottla_client::consumer::driver::finding", "ottla_client::consumer::driver::positions"),
+    ("ottla_client::troubles", "ottla_client::outage_log"),
     ("ottla_connect::config", "ottla_connect_core::config"),
+    ("ottla_connect::herder::life", "ottla_connect::herder::lifecycle"),
+    ("ottla_connect::herder::upkeep", "ottla_connect::herder::reconcile"),
+    ("ottla_connect::rest::flow_watch", "ottla_connect::rest::flow_metrics"),
     ("ottla_connect::storage", "ottla_connect_core::storage"),
     ("ottla_connect::worker", "ottla_connect_worker"),
+    ("ottla_connector_mysql::capture::schemas::asking", "ottla_connector_mysql::capture::schemas::lookup"),
     ("ottla_node::broker", "ottla_node"),
     ("ottla_node::broker::access", "ottla_data_plane::access"),
     ("ottla_node::broker::authentication", "ottla_control_plane::authentication"),
@@ -102,16 +108,21 @@ const RELOCATED: &[(&str, &str)] = &[
     ("ottla_node::broker::net::endpoints", "ottla_node::net::endpoints"),
     ("ottla_node::broker::net::host_name", "ottla_node::net::host_name"),
     ("ottla_node::broker::node::loggers", "ottla_control_plane::loggers"),
+    ("ottla_node::broker::node::serve::companions", "ottla_node::node::serve::services"),
     ("ottla_node::broker::quorum", "ottla_control_plane::quorum"),
+    ("ottla_node::broker::quorum::story", "ottla_control_plane::quorum::event_log"),
     ("ottla_node::broker::quota", "ottla_data_plane::quota"),
     ("ottla_node::broker::rejected_records", "ottla_data_plane::rejected_records"),
     ("ottla_node::broker::remote_reads", "ottla_data_plane::remote_reads"),
+    ("ottla_node::broker::remote_reads::account", "ottla_data_plane::remote_reads::stats"),
     ("ottla_node::broker::schema_validation", "ottla_data_plane::schema_validation"),
     ("ottla_node::broker::schema_validation::registry", "ottla_control_plane::schema_validation::registry"),
     ("ottla_node::broker::share", "ottla_data_plane::share"),
     ("ottla_node::broker::tiering", "ottla_tiering"),
     ("ottla_node::controller", "ottla_controller"),
     ("ottla_node::replication", "ottla_replication"),
+    ("ottla_node::replication::copies", "ottla_replication::fetch_states"),
+    ("ottla_node::replication::replicas::upload_room", "ottla_replication::replicas::disk_reserve"),
     ("ottla_tools::verifiable", "ottla_admin_tools::verifiable"),
 ];
 
@@ -255,7 +266,7 @@ struct OneLine<'a>(Writer<'a>);
 
 impl fmt::Write for OneLine<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.0.write_str(&inert::line(text))
+        self.0.write_str(&escape::line(text))
     }
 }
 

@@ -18,7 +18,7 @@ pub mod histogram;
 #[doc(hidden)]
 pub mod histories;
 #[doc(hidden)]
-pub mod inert;
+pub mod escape;
 pub(crate) mod java;
 pub mod java_hash;
 #[doc(hidden)]

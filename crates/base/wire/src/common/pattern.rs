@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_found_in_any_bytes() {
+    fn find_all_accepts_non_utf8_input() {
         let pattern = Pattern::new(", ?").unwrap();
         assert_eq!(pattern.find_all(b"a\xff, b,c"), Ok(vec![2..4, 5..6]));
         assert_eq!(Pattern::new("(?<=a),").unwrap().find_all(b"x,a,b,a,"), Ok(vec![3..4, 7..8]));
@@ -84,12 +84,12 @@ mod tests {
     }
 
     #[test]
-    fn no_empty_place_touches_the_one_before() {
+    fn empty_match_right_after_a_match_is_skipped() {
         assert_eq!(Pattern::new(",*").unwrap().find_all(b"a,b"), Ok(vec![0..0, 1..2, 3..3]));
     }
 
     #[test]
-    fn a_whole_pattern_has_at_most_one_place() {
+    fn whole_pattern_matches_at_most_once() {
         let pattern = Pattern::whole("a|ab").unwrap();
         assert_eq!(pattern.find_all(b"ab").unwrap().pop(), Some(0..2));
         assert_eq!(pattern.find_all(b"aba"), Ok(Vec::new()));

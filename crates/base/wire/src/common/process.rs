@@ -17,7 +17,7 @@ pub fn program() -> io::Result<PathBuf> {
 
 /// Returns whether this process may handle SIGHUP. It may not under `nohup`, or if that is unknown,
 /// because installing a handler would stop the signal from being ignored.
-pub fn may_listen_for_hang_up() -> bool {
+pub fn may_handle_sighup() -> bool {
     static IS_IGNORED: LazyLock<Option<bool>> = LazyLock::new(|| is_ignored_by_status().or_else(is_ignored_by_child));
     *IS_IGNORED == Some(false)
 }
@@ -44,9 +44,9 @@ mod tests {
     const IN_CHILD: &str = "OTTLA_TEST_IGNORES_HANG_UP";
 
     #[test]
-    fn a_child_shows_whether_the_hang_up_is_ignored() {
+    fn child_process_detects_ignored_sighup() {
         if std::env::var_os(IN_CHILD).is_some() {
-            return assert_eq!((is_ignored_by_child(), may_listen_for_hang_up()), (Some(true), false));
+            return assert_eq!((is_ignored_by_child(), may_handle_sighup()), (Some(true), false));
         }
         // The tests themselves may run under `nohup`.
         #[cfg(target_os = "linux")]

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pasted_key_is_one_value() {
+    fn multiline_pem_key_is_one_value() {
         let pem = "-----BEGIN PRIVATE KEY-----\nMIGH+/\nAg==\n-----END PRIVATE KEY-----";
         let file = read(format!("ssl.keystore.key={pem}\nacks=1\n").as_bytes()).expect("well-formed");
         assert_eq!(Vec::from_iter(file.properties), [one("acks", "1"), one("ssl.keystore.key", pem)].concat());
@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(pairs("a=1\na=2"), one("a", "2"));
     }
     #[test]
-    fn a_line_ends_as_on_any_system() {
+    fn accepts_lf_crlf_and_cr() {
         for text in ["a=1\nb=2,\\\n  3\nc=4", "a=1\r\nb=2,\\\r\n  3\r\nc=4\r\n", "a=1\rb=2,\\\r  3\rc=4\r"] {
             let expected = [("a", "1"), ("b", "2,3"), ("c", "4")].map(|(key, value)| (key.to_owned(), value.to_owned()));
             assert_eq!(pairs(text), expected, "{text:?}");
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn latin1_is_read_line_by_line_and_told_where_it_counts() {
+    fn latin1_is_detected_per_line_and_warns_except_in_comments() {
         // The comment is Latin-1, the first value UTF-8, the second Latin-1.
         let file = read(b"# f\xfcr\nlog.dirs=/f\xc3\xbcr\ngroup.id=caf\xe9\n").expect("well-formed");
         assert_eq!((&*file.properties["log.dirs"], &*file.properties["group.id"]), ("/für", "café"));
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_around_a_value_are_told() {
+    fn quoted_value_causes_a_warning() {
         let file = read(b"node.id=\"7\"\nlog.dirs=/a\"b\"\n").expect("well-formed");
         assert_eq!(file.properties["node.id"], "\"7\"");
         assert_eq!(file.warnings, ["line 1: the quotes around the value of node.id count as part of it; remove them"]);

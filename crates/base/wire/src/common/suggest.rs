@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_are_recognised() {
+    fn typos_get_a_suggestion() {
         let known = ["orders", "order-items", "payments"];
         assert_eq!(closest("odrers", known), Some("orders"));
         assert_eq!(closest("Orders", known), Some("orders"));

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_to_save_a_text_reads_the_same() {
+    fn all_encodings_decode_to_the_same_string() {
         for bytes in saved() {
             assert_eq!(decode(&bytes), TEXT, "{bytes:x?}");
         }
@@ -184,9 +184,9 @@ mod tests {
     }
 
     /// Returns one byte per read.
-    struct Slowly<'a>(&'a [u8]);
+    struct OneByteReader<'a>(&'a [u8]);
 
-    impl Read for Slowly<'_> {
+    impl Read for OneByteReader<'_> {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
             let count = buffer.len().min(1);
             self.0.read(&mut buffer[..count])
@@ -198,7 +198,7 @@ mod tests {
         // Without a mark, UTF-16 is recognised only if its first two bytes arrive together.
         for bytes in &saved()[..4] {
             let mut text = String::new();
-            Utf8Reader::new(Slowly(bytes)).read_to_string(&mut text).unwrap();
+            Utf8Reader::new(OneByteReader(bytes)).read_to_string(&mut text).unwrap();
             assert_eq!(text, TEXT, "{bytes:x?}");
         }
         for bytes in saved() {

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_workers_records_are_known_also_in_an_envelope() {
+    fn worker_records_are_detected_with_or_without_envelope() {
         for (key, value) in [
             ("connector-a", json!({"properties": {"connector.class": "Sink", "unset": null}})),
             ("task-a-0", json!({"properties": {"task.class": "SinkTask"}})),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_only_resembles_one_is_a_users() {
+    fn similar_user_record_is_not_a_worker_record() {
         for (key, value) in [
             ("task-17", json!({"properties": {"css.class": "urgent"}})),
             ("task-17", json!({"title": "rent", "properties": {"task.class": "urgent"}})),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_may_obey_a_config_with_a_further_member() {
+    fn may_configure_allows_extra_fields() {
         let config = json!({"properties": {"connector.class": "Sink"}, "more": 1});
         for value in [json!({"payload": config, "more": 1}), config] {
             assert!(may_configure(b"connector-a", value.to_string().as_bytes()), "{value}");
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_further_member_or_a_number_does_not_disguise_a_config() {
+    fn config_is_detected_despite_extra_fields_or_numbers() {
         let config = json!({"properties": {"connector.class": "Sink", "name": "a"}, "more": 1});
         let task = json!({"properties": {"connector.class": "Sink", "task.class": "com.example.SinkTask"}, "more": 1});
         let copied = json!({"properties": {"connector.class": "Sink", "name": "b", "tasks.max": 1}});

@@ -94,7 +94,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
             match topics.as_mut_slice() {
                 [topic] if topic.is_rack_aware => topic.take_ranges(true, &mut assignment),
                 [_] => {}
-                topics => take_together(count, topics, &mut assignment),
+                topics => assign_copartitioned(count, topics, &mut assignment),
             }
         }
     }
@@ -107,7 +107,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
     assignment
 }
 
-fn take_together(count: usize, topics: &mut [&mut Topic<'_>], assignment: &mut Assignment) {
+fn assign_copartitioned(count: usize, topics: &mut [&mut Topic<'_>], assignment: &mut Assignment) {
     let Some(first) = topics.first() else { return };
     let mut remaining: Vec<&Member> = first.members.clone();
     for partition in 0..count {

@@ -18,12 +18,12 @@ use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{Asked, Driver};
+use super::{PartitionRequest, Driver};
 use crate::admin::IsolationLevel;
-use crate::consumer::fetch_session::{Answered, FetchSession, Wanted};
-use crate::consumer::fetched::Fetched;
+use crate::consumer::fetch_session::{ResponseKind, FetchSession, FetchParams};
+use crate::consumer::fetched::CompletedFetch;
 use crate::consumer::settings::OffsetReset;
-use crate::consumer::state::{Need, State};
+use crate::consumer::state::{Prerequisite, State};
 use crate::consumer::{ConsumerError, Shared};
 use crate::error::ClientError;
 use crate::metadata::Broker;
@@ -34,7 +34,7 @@ use crate::retry::{Recovery, recovery};
 const LAST_BY_NAME: i16 = 12;
 
 impl Driver {
-    pub(super) fn finish_fetch(&mut self, asked: Vec<Asked>, session: &mut FetchSession, result: Result<FetchResponse, ClientError>) {
+    pub(super) fn finish_fetch(&mut self, asked: Vec<PartitionRequest>, session: &mut FetchSession, result: Result<FetchResponse, ClientError>) {
         let response = match result {
             Ok(response) => response,
             Err(error) => {
@@ -48,14 +48,14 @@ impl Driver {
         };
         let answered = session.answered(&response);
         match answered {
-            Answered::Full | Answered::Incremental => {}
-            Answered::Throttled => return,
-            Answered::Forgotten => {
+            ResponseKind::Full | ResponseKind::Incremental => {}
+            ResponseKind::Throttled => return,
+            ResponseKind::Evicted => {
                 tracing::debug!("the broker has evicted the fetch session");
                 return;
             }
-            Answered::Odd => return self.fetch_failed(&asked, &ErrorCode::UnknownTopicId.into()),
-            Answered::Refused(code) => {
+            ResponseKind::Mismatched => return self.fetch_failed(&asked, &ErrorCode::UnknownTopicId.into()),
+            ResponseKind::Refused(code) => {
                 // Any top-level error may be transient.
                 tracing::warn!(error = code.name(), "the broker rejected a fetch; retrying");
                 return self.fetch_failed(&asked, &code.into());
@@ -82,7 +82,7 @@ impl Driver {
                 assigned.answered_at = data.as_ref().is_none_or(|data| data.error_code == 0).then_some(now);
             }
             if let Some(data) = data
-                && let Err(error) = take_answer(&shared, &mut state, &asked, data)
+                && let Err(error) = handle_partition(&shared, &mut state, &asked, data)
             {
                 errors.push(error);
             }
@@ -94,7 +94,7 @@ impl Driver {
         shared.ready.notify_waiters();
     }
 
-    fn fetch_failed(&self, asked: &[Asked], error: &ClientError) {
+    fn fetch_failed(&self, asked: &[PartitionRequest], error: &ClientError) {
         tracing::debug!(%error, "a fetch failed");
         let mut topics = BTreeSet::new();
         {
@@ -114,10 +114,10 @@ impl Driver {
 }
 
 /// Handles one partition's part of a Fetch response.
-fn take_answer(shared: &Shared, state: &mut State, asked: &Asked, data: PartitionData) -> Result<(), ConsumerError> {
+fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest, data: PartitionData) -> Result<(), ConsumerError> {
     let settings = &shared.settings;
     let Some(assigned) = state.current(&asked.partition, asked.serial).filter(|it| it.fetch_offset == asked.offset) else { return Ok(()) };
-    if asked.is_overtaken(assigned) {
+    if asked.is_superseded(assigned) {
         return Ok(());
     }
     let pause = shared.cluster.backoff().pause(assigned.failures);
@@ -144,7 +144,7 @@ fn take_answer(shared: &Shared, state: &mut State, asked: &Asked, data: Partitio
             let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).cloned().unwrap_or_default();
             let aborted = data.aborted_transactions.unwrap_or_default();
             let size = bytes.len();
-            let fetched = Fetched::new(asked.partition.clone(), asked.serial, asked.offset, bytes, aborted, settings.reading);
+            let fetched = CompletedFetch::new(asked.partition.clone(), asked.serial, asked.offset, bytes, aborted, settings.reading);
             if size > 0 && fetched.end().is_none() {
                 // The bytes do not start with a whole batch, and the reader has to find out why.
                 assigned.back_off(pause);
@@ -173,7 +173,7 @@ fn take_answer(shared: &Shared, state: &mut State, asked: &Asked, data: Partitio
                 _ => {
                     tracing::info!(partition = %asked.partition, offset = asked.offset, "the position is out of range");
                     observe(&data);
-                    state.look_for(&asked.partition, Need::Policy);
+                    state.clear_position(&asked.partition, Prerequisite::Policy);
                     Ok(())
                 }
             }
@@ -183,7 +183,7 @@ fn take_answer(shared: &Shared, state: &mut State, asked: &Asked, data: Partitio
             assigned.back_off(pause);
             tracing::debug!(partition = %asked.partition, error = code.name(), "a fetch was refused");
             let leader = &data.current_leader;
-            let told = shared.cluster.take_hint(&asked.partition, asked.topic_id, leader.leader_id, leader.leader_epoch);
+            let told = shared.cluster.apply_hint(&asked.partition, asked.topic_id, leader.leader_id, leader.leader_epoch);
             match recovery(code) {
                 Recovery::RefreshMetadata if !told => shared.cluster.expire_topic(&asked.partition.topic),
                 Recovery::RefreshMetadata => assigned.retry_at = None,
@@ -201,14 +201,14 @@ fn take_answer(shared: &Shared, state: &mut State, asked: &Asked, data: Partitio
 pub(super) async fn fetch(
     shared: &Shared,
     broker: i32,
-    asked: &[Asked],
+    asked: &[PartitionRequest],
     session: &mut FetchSession,
     wait: Duration,
     interrupt: &Notify,
 ) -> Result<Option<FetchResponse>, ClientError> {
     let connection = shared.cluster.connection(broker, Use::Fetch).await?;
     let wanted = asked.iter().map(|asked| {
-        let wanted = Wanted {
+        let wanted = FetchParams {
             topic_id: asked.topic_id,
             offset: asked.offset,
             leader_epoch: asked.leader_epoch,
@@ -216,7 +216,7 @@ pub(super) async fn fetch(
         };
         (asked.partition.clone(), wanted)
     });
-    let wanted: BTreeMap<TopicPartition, Wanted> = wanted.collect_map();
+    let wanted: BTreeMap<TopicPartition, FetchParams> = wanted.collect_map();
     let by_name = wanted.values().any(|wanted| wanted.topic_id.is_zero());
     let version = connection.version_up_to::<FetchRequest>(if by_name { LAST_BY_NAME } else { i16::MAX })?;
     let mut request = FetchRequest {

@@ -4,7 +4,7 @@
 //! metadata, the committed offset, a reset, a validation, or a fetch together with the other
 //! partitions of the same leader.
 //!
-//! Invariants: one fetch at a time per broker. While a partition has [`MAX_WAITING`] buffered
+//! Invariants: one fetch at a time per broker. While a partition has [`MAX_BUFFERED`] buffered
 //! responses, nothing is fetched from its leader, which could park a fetch for idle partitions. If
 //! the caller polls by partition, the others are still fetched, but with no wait.
 //!
@@ -12,7 +12,7 @@
 //! ids), KIP-951.
 
 mod fetching;
-mod finding;
+mod positions;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -27,9 +27,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::fetch_session::FetchSession;
-use super::places::{self, Place, Sought};
+use super::seek_target::{self, SeekTarget, OffsetQuery};
 use super::seen_epochs::SeenEpochs;
-use super::state::{Assigned, MAX_WAITING, Need, Subscription};
+use super::state::{PartitionState, MAX_BUFFERED, Prerequisite, Subscription};
 use super::{ConsumerError, OffsetAndMetadata, Shared, offsets};
 use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
 use crate::error::ClientError;
@@ -39,7 +39,7 @@ use crate::retry::Recovery;
 
 /// The state of a partition when a request about it was made.
 #[derive(Clone, Debug)]
-struct Asked {
+struct PartitionRequest {
     partition: TopicPartition,
     serial: u64,
     offset: i64,
@@ -54,15 +54,15 @@ struct Asked {
 
 enum JobResult {
     Metadata { names: Option<BTreeSet<String>>, result: Result<MetadataResponse, ClientError> },
-    Committed { asked: Vec<Asked>, result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> },
-    Found { asked: Vec<Asked>, result: Result<places::Found, ClientError> },
-    Validated { asked: Vec<Asked>, result: Result<Option<OffsetForLeaderEpochResponse>, ClientError> },
-    Fetched { broker: i32, asked: Vec<Asked>, session: FetchSession, result: Option<Result<FetchResponse, ClientError>> },
+    Committed { asked: Vec<PartitionRequest>, result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> },
+    Reset { asked: Vec<PartitionRequest>, result: Result<seek_target::ResolvedOffsets, ClientError> },
+    Validated { asked: Vec<PartitionRequest>, result: Result<Option<OffsetForLeaderEpochResponse>, ClientError> },
+    Fetched { broker: i32, asked: Vec<PartitionRequest>, session: FetchSession, result: Option<Result<FetchResponse, ClientError>> },
 }
 
-impl Asked {
-    fn new(partition: &TopicPartition, assigned: &Assigned, leader_epoch: i32) -> Asked {
-        Asked {
+impl PartitionRequest {
+    fn new(partition: &TopicPartition, assigned: &PartitionState, leader_epoch: i32) -> PartitionRequest {
+        PartitionRequest {
             partition: partition.clone(),
             serial: assigned.serial,
             offset: assigned.fetch_offset,
@@ -75,7 +75,7 @@ impl Asked {
     }
 
     /// Returns whether the leader has changed or the topic was recreated since the request.
-    fn is_overtaken(&self, assigned: &Assigned) -> bool {
+    fn is_superseded(&self, assigned: &PartitionState) -> bool {
         let by_leader = self.leader_epoch >= 0 && assigned.leader.is_some_and(|(_, epoch)| epoch > self.leader_epoch);
         by_leader || (!self.topic_id.is_zero() && self.topic_id != assigned.topic_id)
     }
@@ -88,10 +88,10 @@ struct Plan {
     unknown: BTreeSet<String>,
     /// Whether the metadata of some partition does not fit its position.
     is_outdated: bool,
-    committed: Vec<Asked>,
-    places: BTreeMap<i32, Vec<(Asked, Place)>>,
-    validations: BTreeMap<i32, Vec<Asked>>,
-    fetches: BTreeMap<i32, Vec<Asked>>,
+    committed: Vec<PartitionRequest>,
+    places: BTreeMap<i32, Vec<(PartitionRequest, SeekTarget)>>,
+    validations: BTreeMap<i32, Vec<PartitionRequest>>,
+    fetches: BTreeMap<i32, Vec<PartitionRequest>>,
     /// Brokers that get no fetch until the caller has consumed their buffered responses.
     full: HashSet<i32>,
     /// Partitions without an offset for which there is no reset policy.
@@ -100,24 +100,24 @@ struct Plan {
     next: Option<Instant>,
 }
 
-struct Flight {
+struct InFlightFetch {
     /// The serials of its partitions, if a new partition may interrupt it.
     serials: Option<HashSet<u64>>,
     interrupt: Arc<Notify>,
 }
 
 /// The fetch interval for caught-up partitions while other partitions' buffers are full.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const IDLE_FETCH_INTERVAL: Duration = Duration::from_millis(100);
 
 struct Driver {
     shared: Arc<Shared>,
     jobs: JoinSet<JobResult>,
-    fetching: HashMap<i32, Flight>,
+    fetching: HashMap<i32, InFlightFetch>,
     /// When the last fetch from each broker ended.
     fetched_at: HashMap<i32, Instant>,
     /// The sessions of brokers to which no fetch is in flight.
     sessions: HashMap<i32, FetchSession>,
-    metadata_asked: bool,
+    metadata_in_flight: bool,
     metadata_retry_at: Option<Instant>,
     metadata_failures: u32,
     /// See [`Plan::is_outdated`].
@@ -135,7 +135,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         fetching: HashMap::new(),
         fetched_at: HashMap::new(),
         sessions: HashMap::new(),
-        metadata_asked: false,
+        metadata_in_flight: false,
         metadata_retry_at: None,
         metadata_failures: 0,
         metadata_is_outdated: false,
@@ -157,20 +157,20 @@ pub(super) async fn run(shared: Arc<Shared>) {
         }
     }
     driver.end_sessions().await;
-    if shared.settings.is_taken_by_partition {
+    if shared.settings.polls_by_partition {
         // A partition reader is never closed, so end the fetch that the broker has parked.
         shared.cluster.close();
     }
 }
 
 /// The timeout for closing fetch sessions. Those that stay open expire on the broker.
-const FAREWELL: Duration = Duration::from_millis(100);
+const SESSION_CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Driver {
     async fn end_sessions(&mut self) {
         let mut farewells = JoinSet::new();
         for (broker, session) in self.sessions.drain() {
-            let Some(request) = session.farewell() else { continue };
+            let Some(request) = session.final_request() else { continue };
             let shared = Arc::clone(&self.shared);
             farewells.spawn(async move {
                 if let Ok(connection) = shared.cluster.connection(broker, Use::Fetch).await {
@@ -179,7 +179,7 @@ impl Driver {
             });
         }
         let all = async { while farewells.join_next().await.is_some() {} };
-        drop(tokio::time::timeout(FAREWELL, all).await);
+        drop(tokio::time::timeout(SESSION_CLOSE_TIMEOUT, all).await);
     }
 
     fn pause(&self, failures: u32) -> Duration {
@@ -193,9 +193,9 @@ impl Driver {
         let (plan, subscription) = {
             let mut state = shared.state();
             let metadata = shared.cluster.metadata();
-            for partition in state.of_replaced_topics(&metadata) {
+            for partition in state.recreated_partitions(&metadata) {
                 tracing::warn!(%partition, "the topic was deleted and created again: the position is reset as auto.offset.reset says");
-                state.look_for(&partition, Need::Policy);
+                state.clear_position(&partition, Prerequisite::Policy);
             }
             let mut plan = Plan::default();
             let (partitions, epochs) = state.assigned_with_epochs();
@@ -210,7 +210,7 @@ impl Driver {
             shared.fail(ConsumerError::NoOffsetForPartition(plan.without_offset));
         }
         let next = now + shared.settings.metadata_max_age.max(Duration::from_millis(100)).min(Duration::from_secs(60));
-        let mut next = next.min(plan.next.unwrap_or(next)).min(self.ask_metadata(&subscription, plan.unknown, now));
+        let mut next = next.min(plan.next.unwrap_or(next)).min(self.request_metadata(&subscription, plan.unknown, now));
         if !plan.committed.is_empty() {
             let (shared, asked) = (Arc::clone(&shared), plan.committed);
             self.jobs.spawn(async move {
@@ -223,20 +223,20 @@ impl Driver {
         for (leader, wanted) in plan.places {
             let shared = Arc::clone(&shared);
             self.jobs.spawn(async move {
-                let sought = wanted.iter().map(|(asked, place)| Sought {
+                let sought = wanted.iter().map(|(asked, place)| OffsetQuery {
                     partition: asked.partition.clone(),
                     leader_epoch: asked.leader_epoch,
                     place: *place,
                 });
-                let sought: Vec<Sought> = sought.collect();
-                let result = places::find(&shared, leader, &sought).await;
-                JobResult::Found { asked: wanted.into_iter().map(|(asked, _)| asked).collect(), result }
+                let sought: Vec<OffsetQuery> = sought.collect();
+                let result = seek_target::find(&shared, leader, &sought).await;
+                JobResult::Reset { asked: wanted.into_iter().map(|(asked, _)| asked).collect(), result }
             });
         }
         for (leader, asked) in plan.validations {
             let shared = Arc::clone(&shared);
             self.jobs.spawn(async move {
-                let result = finding::ask_epochs(&shared, leader, &asked).await;
+                let result = positions::fetch_epoch_ends(&shared, leader, &asked).await;
                 JobResult::Validated { asked, result }
             });
         }
@@ -247,12 +247,12 @@ impl Driver {
                 }
                 continue;
             }
-            let (by_partition, is_full) = (shared.settings.is_taken_by_partition, plan.full.contains(&broker));
+            let (by_partition, is_full) = (shared.settings.polls_by_partition, plan.full.contains(&broker));
             if is_full && !by_partition {
                 continue;
             }
             if is_full && asked.iter().all(|asked| asked.end_offset.is_some_and(|end| end <= asked.offset)) {
-                let due = self.fetched_at.get(&broker).map_or(now, |at| *at + LOOK_AGAIN_AFTER);
+                let due = self.fetched_at.get(&broker).map_or(now, |at| *at + IDLE_FETCH_INTERVAL);
                 if due > now {
                     next = next.min(due);
                     continue;
@@ -263,7 +263,7 @@ impl Driver {
             let wait = if hurries { Duration::ZERO } else { shared.settings.fetch_max_wait };
             let serials = (by_partition && !hurries).then(|| asked.iter().map(|asked| asked.serial).collect());
             let interrupt = Arc::new(Notify::new());
-            self.fetching.insert(broker, Flight { serials, interrupt: Arc::clone(&interrupt) });
+            self.fetching.insert(broker, InFlightFetch { serials, interrupt: Arc::clone(&interrupt) });
             let shared = Arc::clone(&shared);
             let mut session = self.sessions.remove(&broker).unwrap_or_default();
             if lacks_lag {
@@ -279,7 +279,7 @@ impl Driver {
     }
 
     /// Requests metadata for subscribed topics, and for those that are leaderless or stale.
-    fn ask_metadata(&mut self, subscription: &Subscription, mut wanted: BTreeSet<String>, now: Instant) -> Instant {
+    fn request_metadata(&mut self, subscription: &Subscription, mut wanted: BTreeSet<String>, now: Instant) -> Instant {
         let max_age = self.shared.settings.metadata_max_age;
         let subscribed = match subscription {
             Subscription::Topics(topics) => Some(Some(topics.clone())),
@@ -297,7 +297,7 @@ impl Driver {
             }
         }
         let later = self.subscribed_at.map_or(now + max_age, |at| at + max_age).max(now + Duration::from_millis(50));
-        if self.metadata_asked || (wanted.is_empty() && !all) {
+        if self.metadata_in_flight || (wanted.is_empty() && !all) {
             return later;
         }
         if let Some(at) = self.metadata_retry_at
@@ -305,7 +305,7 @@ impl Driver {
         {
             return at;
         }
-        self.metadata_asked = true;
+        self.metadata_in_flight = true;
         let shared = Arc::clone(&self.shared);
         self.jobs.spawn(async move {
             let names: Vec<String> = wanted.iter().cloned().collect();
@@ -321,7 +321,7 @@ impl Driver {
         match outcome {
             JobResult::Metadata { names, result } => self.finish_metadata(names, result),
             JobResult::Committed { asked, result } => self.finish_committed(asked, result),
-            JobResult::Found { asked, result } => self.finish_found(asked, result),
+            JobResult::Reset { asked, result } => self.finish_reset(asked, result),
             JobResult::Validated { asked, result } => self.finish_validation(asked, result),
             JobResult::Fetched { broker, asked, mut session, result } => {
                 self.fetching.remove(&broker);
@@ -336,7 +336,7 @@ impl Driver {
     }
 
     fn finish_metadata(&mut self, names: Option<BTreeSet<String>>, result: Result<MetadataResponse, ClientError>) {
-        self.metadata_asked = false;
+        self.metadata_in_flight = false;
         let mut failed = self.metadata_is_outdated;
         match result {
             Err(error) => {
@@ -412,10 +412,10 @@ impl Plan {
         metadata: &Metadata,
         epochs: &mut SeenEpochs,
         partition: &TopicPartition,
-        assigned: &mut Assigned,
+        assigned: &mut PartitionState,
     ) {
         let topic = metadata.topic(&partition.topic);
-        // See `State::of_replaced_topics`.
+        // See `State::recreated_partitions`.
         let is_another_topic = topic.is_some_and(|topic| !topic.id.is_zero() && topic.id != assigned.topic_id);
         if !is_another_topic {
             assigned.leader = metadata.leader(partition);
@@ -432,7 +432,7 @@ impl Plan {
     }
 
     /// Adds a partition's next request to the plan, and marks it as in flight.
-    fn add(&mut self, shared: &Shared, metadata: &Metadata, partition: &TopicPartition, assigned: &mut Assigned, now: Instant) {
+    fn add(&mut self, shared: &Shared, metadata: &Metadata, partition: &TopicPartition, assigned: &mut PartitionState, now: Instant) {
         let settings = &shared.settings;
         if let Some(at) = assigned.retry_at.filter(|at| *at > now) {
             self.next = Some(self.next.map_or(at, |next| next.min(at)));
@@ -440,34 +440,34 @@ impl Plan {
         if !assigned.is_due(now) {
             return;
         }
-        if assigned.need == Need::Committed {
+        if assigned.need == Prerequisite::Committed {
             if settings.group_id.is_some() {
-                self.committed.push(Asked::new(partition, assigned, -1));
+                self.committed.push(PartitionRequest::new(partition, assigned, -1));
                 assigned.asked = true;
                 return;
             }
-            assigned.need = Need::Policy;
+            assigned.need = Prerequisite::Policy;
         }
-        if assigned.need == Need::Policy {
+        if assigned.need == Prerequisite::Policy {
             let Some(place) = settings.auto_offset_reset.place(&*shared.clock) else {
                 self.without_offset.push(partition.clone());
                 // This is reported once; a seek or a new assignment clears the mark.
                 assigned.asked = true;
                 return;
             };
-            assigned.need = Need::Find(place);
+            assigned.need = Prerequisite::Find(place);
         }
         let Some((leader, epoch)) = assigned.leader else { return };
-        if let Need::Find(place) = assigned.need {
-            self.places.entry(leader).or_default().push((Asked::new(partition, assigned, epoch), place));
+        if let Prerequisite::Find(place) = assigned.need {
+            self.places.entry(leader).or_default().push((PartitionRequest::new(partition, assigned, epoch), place));
             assigned.asked = true;
             return;
         }
         let unchecked = assigned.offset_epoch.is_some() && epoch >= 0 && assigned.checked_epoch != Some(epoch);
         // Only delivered records can be validated by epoch, so drain the buffer first.
         if unchecked && assigned.waiting == 0 {
-            assigned.need = Need::Validation;
-            self.validations.entry(leader).or_default().push(Asked::new(partition, assigned, epoch));
+            assigned.need = Prerequisite::Validation;
+            self.validations.entry(leader).or_default().push(PartitionRequest::new(partition, assigned, epoch));
             assigned.asked = true;
         } else if assigned.paused || unchecked || !assigned.is_readable() {
             // Wait until the partition is resumed, its buffer drains or the rebalance ends.
@@ -483,10 +483,10 @@ impl Plan {
                 None => leader,
             };
             // A caller that polls whole responses holds one more: the one it is reading.
-            if assigned.waiting + u32::from(settings.is_taken_by_partition) >= MAX_WAITING {
+            if assigned.waiting + u32::from(settings.polls_by_partition) >= MAX_BUFFERED {
                 self.full.insert(broker);
             } else {
-                let asked = Asked { is_for_follower: broker != leader, ..Asked::new(partition, assigned, epoch) };
+                let asked = PartitionRequest { is_for_follower: broker != leader, ..PartitionRequest::new(partition, assigned, epoch) };
                 self.fetches.entry(broker).or_default().push(asked);
             }
         }

@@ -16,7 +16,7 @@ use ottla_wire::protocol::messages::consumer_group_heartbeat_request::TopicParti
 use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use crate::error::{ApiError, ClientError};
-use crate::group::heartbeat::{Heard, refused};
+use crate::group::heartbeat::{HeartbeatOutcome, refused};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -31,7 +31,7 @@ const NOT_SUPPORTED: &str = "The cluster does not support the new CONSUMER group
 pub(super) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct SubscribedTopics {
     pub(super) topics: BTreeSet<String>,
     /// The coordinator evaluates this pattern, which has RE2's syntax.
     pub(super) regex: Option<String>,
@@ -60,7 +60,7 @@ enum MemberState {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Profile {
+pub(super) struct MemberConfig {
     pub(super) group_id: String,
     pub(super) instance_id: Option<String>,
     pub(super) rack_id: Option<String>,
@@ -70,7 +70,7 @@ pub(super) struct Profile {
 
 /// The field values last sent to the coordinator. `None` means that the field must be resent.
 #[derive(Default)]
-struct Told {
+struct SentFields {
     rebalance_timeout: bool,
     topics: Option<BTreeSet<String>>,
     regex: Option<String>,
@@ -79,19 +79,19 @@ struct Told {
 }
 
 pub(super) struct Member {
-    profile: Profile,
+    profile: MemberConfig,
     id: String,
     epoch: i32,
     state: MemberState,
     target: Option<Assignment>,
     current: Option<Assignment>,
-    told: Told,
+    told: SentFields,
 }
 
 impl Member {
     /// Returns a member that has created its own id and is not in the group yet.
-    pub(super) fn new(profile: Profile, id: String) -> Member {
-        let told = Told::default();
+    pub(super) fn new(profile: MemberConfig, id: String) -> Member {
+        let told = SentFields::default();
         Member { profile, id, epoch: JOIN_EPOCH, state: MemberState::Joining, target: None, current: None, told }
     }
 
@@ -121,7 +121,7 @@ impl Member {
         matches!(self.state, MemberState::Joining | MemberState::Acknowledging)
     }
 
-    pub(super) fn has_news(&self, wanted: &Wanted) -> bool {
+    pub(super) fn has_changes(&self, wanted: &SubscribedTopics) -> bool {
         self.told.topics.as_ref() != Some(&wanted.topics) || self.told.regex != wanted.regex
     }
 
@@ -141,7 +141,7 @@ impl Member {
     }
 
     /// Returns the next heartbeat, and counts it as sent.
-    pub(super) fn heartbeat(&mut self, wanted: &Wanted) -> ConsumerGroupHeartbeatRequest {
+    pub(super) fn heartbeat(&mut self, wanted: &SubscribedTopics) -> ConsumerGroupHeartbeatRequest {
         let all = self.state == MemberState::Joining;
         let mut request = ConsumerGroupHeartbeatRequest {
             group_id: self.profile.group_id.clone(),
@@ -186,7 +186,7 @@ impl Member {
         request
     }
 
-    pub(super) fn farewell(&self) -> ConsumerGroupHeartbeatRequest {
+    pub(super) fn final_request(&self) -> ConsumerGroupHeartbeatRequest {
         ConsumerGroupHeartbeatRequest {
             group_id: self.profile.group_id.clone(),
             member_id: self.id.clone(),
@@ -198,11 +198,11 @@ impl Member {
 
     /// Records a heartbeat without a response, which the coordinator may not have received.
     pub(super) fn unanswered(&mut self) {
-        self.told = Told::default();
+        self.told = SentFields::default();
     }
 
     /// Handles the response to a heartbeat.
-    pub(super) fn answered(&mut self, response: ConsumerGroupHeartbeatResponse) -> Heard {
+    pub(super) fn answered(&mut self, response: ConsumerGroupHeartbeatResponse) -> HeartbeatOutcome {
         let code = ErrorCode::from_code(response.error_code);
         if code == ErrorCode::None {
             if response.member_epoch > JOIN_EPOCH {
@@ -212,13 +212,13 @@ impl Member {
                 let topics = assignment.topic_partitions.into_iter();
                 self.assigned(topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect());
             }
-            return Heard::Fine(Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0)));
+            return HeartbeatOutcome::Fine(Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0)));
         }
-        self.told = Told::default();
+        self.told = SentFields::default();
         if code == ErrorCode::InvalidRegularExpression {
             let message = response.error_message.unwrap_or_default();
             let message = format!("Invalid RE2J SubscriptionPattern provided in the call to subscribe. {message}");
-            return Heard::Fatal(ApiError::new(code, Some(message)).into());
+            return HeartbeatOutcome::Fatal(ApiError::new(code, Some(message)).into());
         }
         refused(code, response.error_message, &self.profile.group_id, NOT_SUPPORTED)
     }
@@ -257,18 +257,18 @@ mod tests {
     const TOPIC: Uuid = Uuid::from_u128(7);
 
     fn member() -> Member {
-        let profile = Profile {
+        let profile = MemberConfig {
             group_id: "g".to_owned(),
             rack_id: Some("r".to_owned()),
             rebalance_timeout_ms: 300_000,
             server_assignor: Some("uniform".to_owned()),
-            ..Profile::default()
+            ..MemberConfig::default()
         };
         Member::new(profile, "m".to_owned())
     }
 
-    fn wanted(topics: &[&str]) -> Wanted {
-        Wanted { topics: topics.iter().map(|topic| (*topic).to_owned()).collect(), regex: None }
+    fn wanted(topics: &[&str]) -> SubscribedTopics {
+        SubscribedTopics { topics: topics.iter().map(|topic| (*topic).to_owned()).collect(), regex: None }
     }
 
     fn fine(epoch: i32, partitions: Option<&[i32]>) -> ConsumerGroupHeartbeatResponse {
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn joining_says_everything_and_later_heartbeats_only_what_changed() {
+    fn join_sends_all_fields_and_later_heartbeats_only_changes() {
         let mut member = member();
         assert!(member.is_urgent());
         let request = member.heartbeat(&wanted(&["t"]));
@@ -306,7 +306,7 @@ mod tests {
         assert_eq!(request.subscribed_topic_names, Some(vec!["t".to_owned()]));
         assert_eq!((request.topic_partitions, request.subscribed_topic_regex), (Some(Vec::new()), None));
         assert_eq!((request.server_assignor.as_deref(), request.rack_id.as_deref()), (Some("uniform"), Some("r")));
-        assert_eq!(member.answered(fine(3, Some(&[0, 1]))), Heard::Fine(Duration::from_secs(5)));
+        assert_eq!(member.answered(fine(3, Some(&[0, 1]))), HeartbeatOutcome::Fine(Duration::from_secs(5)));
         take_over(&mut member);
         assert!(member.is_urgent(), "the coordinator waits for it");
         let request = member.heartbeat(&wanted(&["t"]));
@@ -315,12 +315,12 @@ mod tests {
         assert_eq!((request.subscribed_topic_names, request.server_assignor, request.rack_id), (None, None, None));
         assert!(!member.is_urgent());
         assert_eq!(member.heartbeat(&wanted(&["t"])).topic_partitions, None);
-        assert!(member.has_news(&wanted(&["u"])));
+        assert!(member.has_changes(&wanted(&["u"])));
         assert_eq!(member.heartbeat(&wanted(&["u"])).subscribed_topic_names, Some(vec!["u".to_owned()]));
     }
 
     #[test]
-    fn an_assignment_is_acknowledged_only_when_it_is_taken_over() {
+    fn assignment_is_acknowledged_only_after_it_is_applied() {
         let mut member = member();
         member.heartbeat(&wanted(&["t"]));
         member.answered(fine(1, Some(&[0, 1])));
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_target_while_the_old_one_is_acknowledged_is_taken_over_next() {
+    fn target_received_while_acknowledging_is_applied_next() {
         let mut member = member();
         member.heartbeat(&wanted(&["t"]));
         member.answered(fine(1, Some(&[0])));
@@ -356,13 +356,13 @@ mod tests {
     }
 
     #[test]
-    fn an_error_makes_the_next_heartbeat_say_everything_again() {
+    fn heartbeat_after_error_resends_all_fields() {
         let mut member = member();
         member.heartbeat(&wanted(&["t"]));
         member.answered(fine(1, Some(&[0])));
         take_over(&mut member);
         member.heartbeat(&wanted(&["t"]));
-        assert_eq!(member.answered(refused(ErrorCode::CoordinatorLoadInProgress)), Heard::Retry);
+        assert_eq!(member.answered(refused(ErrorCode::CoordinatorLoadInProgress)), HeartbeatOutcome::Retry);
         let request = member.heartbeat(&wanted(&["t"]));
         assert_eq!(request.subscribed_topic_names, Some(vec!["t".to_owned()]));
         assert_eq!(request.topic_partitions.expect("again")[0].partitions, [0]);
@@ -375,7 +375,7 @@ mod tests {
             let mut member = member();
             member.heartbeat(&wanted(&["t"]));
             member.answered(fine(4, Some(&[0])));
-            assert_eq!(member.answered(refused(code)), Heard::Fenced);
+            assert_eq!(member.answered(refused(code)), HeartbeatOutcome::Fenced);
             member.join();
             assert_eq!(member.epoch(), None);
             let request = member.heartbeat(&wanted(&["t"]));
@@ -384,9 +384,9 @@ mod tests {
     }
 
     #[test]
-    fn a_regular_expression_is_sent_and_taken_back() {
+    fn regex_subscription_is_sent_and_cleared() {
         let mut member = member();
-        let regex = Wanted { topics: BTreeSet::new(), regex: Some("t.*".to_owned()) };
+        let regex = SubscribedTopics { topics: BTreeSet::new(), regex: Some("t.*".to_owned()) };
         assert_eq!(member.heartbeat(&regex).subscribed_topic_regex.as_deref(), Some("t.*"));
         member.answered(fine(1, Some(&[])));
         assert_eq!(member.heartbeat(&regex).subscribed_topic_regex, None);
@@ -394,20 +394,20 @@ mod tests {
     }
 
     #[test]
-    fn a_static_member_says_that_it_will_be_back() {
-        assert_eq!(member().farewell().member_epoch, -1);
-        let profile = Profile { instance_id: Some("i".to_owned()), ..Profile::default() };
-        let farewell = Member::new(profile, "m".to_owned()).farewell();
-        assert_eq!((farewell.member_epoch, farewell.instance_id.as_deref()), (-2, Some("i")));
+    fn static_member_leaves_with_the_static_epoch() {
+        assert_eq!(member().final_request().member_epoch, -1);
+        let profile = MemberConfig { instance_id: Some("i".to_owned()), ..MemberConfig::default() };
+        let final_request = Member::new(profile, "m".to_owned()).final_request();
+        assert_eq!((final_request.member_epoch, final_request.instance_id.as_deref()), (-2, Some("i")));
     }
 
     #[test]
-    fn errors_are_told_apart() {
+    fn heartbeat_errors_are_classified() {
         let mut member = member();
         for code in [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable] {
-            assert_eq!(member.answered(refused(code)), Heard::FindCoordinator);
+            assert_eq!(member.answered(refused(code)), HeartbeatOutcome::FindCoordinator);
         }
-        assert!(matches!(member.answered(refused(ErrorCode::TopicAuthorizationFailed)), Heard::Trouble(_)));
+        assert!(matches!(member.answered(refused(ErrorCode::TopicAuthorizationFailed)), HeartbeatOutcome::Nonfatal(_)));
         for code in [
             ErrorCode::GroupAuthorizationFailed,
             ErrorCode::InvalidRequest,
@@ -420,7 +420,7 @@ mod tests {
             ErrorCode::GroupIdNotFound,
             ErrorCode::UnknownServerError,
         ] {
-            assert!(matches!(member.answered(refused(code)), Heard::Fatal(error) if error.is(code)), "{}", code.name());
+            assert!(matches!(member.answered(refused(code)), HeartbeatOutcome::Fatal(error) if error.is(code)), "{}", code.name());
         }
     }
 }

@@ -4,7 +4,7 @@
 //! and the assignment in the response. [`member`] fills the requests and interprets the responses;
 //! [`Heartbeats`] decides when to send them, and this file applies an assignment.
 //!
-//! Invariants: partitions are only revoked with the [`Permission`] of a poll, after their positions
+//! Invariants: partitions are only revoked with the [`RevokePermission`] of a poll, after their positions
 //! were committed (if commits are automatic) and before the coordinator is told. If the coordinator
 //! no longer knows the member, they are lost without any of these steps, and the next join waits
 //! for a poll. Heartbeats continue while the consumer is a member.
@@ -24,14 +24,14 @@ use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGrou
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use self::member::{Assignment, Member, Partitions, Profile, Wanted};
+use self::member::{Assignment, Member, Partitions, MemberConfig, SubscribedTopics};
 use super::commits::Positions;
-use super::state::{self, Permission, Subscription};
+use super::state::{self, RevokePermission, Subscription};
 use super::{RebalanceEvent, Shared};
 use crate::cluster::{AutoCreate, Topics};
 use crate::error::ClientError;
-use crate::group::Woken;
-use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn};
+use crate::group::WakeReason;
+use crate::group::heartbeat::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction};
 
 /// An assignment that is being applied.
 struct Reconciliation {
@@ -64,7 +64,7 @@ struct Membership {
 /// Runs until the consumer is closed, then leaves the group.
 pub(super) async fn run(shared: Arc<Shared>) {
     let settings = &shared.settings;
-    let profile = Profile {
+    let profile = MemberConfig {
         group_id: settings.group_id.clone().unwrap_or_default(),
         instance_id: settings.group_instance_id.clone(),
         rack_id: Some(settings.client_rack.clone()).filter(|rack| !rack.is_empty()),
@@ -93,33 +93,33 @@ pub(super) async fn run(shared: Arc<Shared>) {
 impl HeartbeatProtocol for Membership {
     type Request = ConsumerGroupHeartbeatRequest;
     type Response = ConsumerGroupHeartbeatResponse;
-    type Subscription = Wanted;
+    type Subscription = SubscribedTopics;
 
     const WORKS_DURING_HEARTBEAT: bool = true;
     const REJOINS_AT_ONCE: bool = false;
 
-    async fn wait_outside(&mut self) -> Woken {
-        let woken = self.shared.wait_outside().await;
-        if woken == Woken::Join {
+    async fn wait_to_join(&mut self) -> WakeReason {
+        let woken = self.shared.wait_to_join().await;
+        if woken == WakeReason::Join {
             self.member.join();
             self.publish();
         }
         woken
     }
 
-    fn turn(&mut self) -> Turn<Wanted> {
-        let Some(wanted) = self.wanted() else { return Turn::Wait };
+    fn turn(&mut self) -> MemberAction<SubscribedTopics> {
+        let Some(wanted) = self.wanted() else { return MemberAction::Wait };
         if self.shared.is_idle() {
             tracing::warn!(
                 "the time between polls was longer than max.poll.interval.ms, which often means that too much time is spent on the \
                  records: leaving the group until the next poll"
             );
-            return Turn::Leave;
+            return MemberAction::Leave;
         }
         self.reconcile();
         // Differs: Kafka's consumer waits for the heartbeat interval to report a new subscription.
-        let news = self.member.epoch().is_some() && self.member.has_news(&wanted);
-        Turn::Stay { subscription: wanted, has_news: self.member.is_urgent() || news }
+        let update = self.member.epoch().is_some() && self.member.has_changes(&wanted);
+        MemberAction::Stay { subscription: wanted, has_changes: self.member.is_urgent() || update }
     }
 
     fn next_turn(&self, now: Instant) -> Option<Instant> {
@@ -139,17 +139,17 @@ impl HeartbeatProtocol for Membership {
         }
     }
 
-    fn heartbeat(&mut self, wanted: Wanted) -> ConsumerGroupHeartbeatRequest {
+    fn heartbeat(&mut self, wanted: SubscribedTopics) -> ConsumerGroupHeartbeatRequest {
         self.member.heartbeat(&wanted)
     }
 
-    fn farewell(&self) -> ConsumerGroupHeartbeatRequest {
-        self.member.farewell()
+    fn final_request(&self) -> ConsumerGroupHeartbeatRequest {
+        self.member.final_request()
     }
 
-    fn answered(&mut self, response: ConsumerGroupHeartbeatResponse) -> Heard {
+    fn answered(&mut self, response: ConsumerGroupHeartbeatResponse) -> HeartbeatOutcome {
         let heard = self.member.answered(response);
-        if matches!(heard, Heard::Fine(_)) {
+        if matches!(heard, HeartbeatOutcome::Fine(_)) {
             self.publish();
         }
         heard
@@ -200,14 +200,14 @@ impl Membership {
         state.member = member;
     }
 
-    fn wanted(&self) -> Option<Wanted> {
+    fn wanted(&self) -> Option<SubscribedTopics> {
         {
             let state = self.shared.state();
             if let Subscription::ServerPattern(pattern) = &state.subscription {
-                return state.is_subscribed().then(|| Wanted { topics: BTreeSet::new(), regex: Some(pattern.clone()) });
+                return state.is_subscribed().then(|| SubscribedTopics { topics: BTreeSet::new(), regex: Some(pattern.clone()) });
             }
         }
-        Some(Wanted { topics: self.shared.subscribed_topics()?, regex: None })
+        Some(SubscribedTopics { topics: self.shared.subscribed_topics()?, regex: None })
     }
 
     /// Returns the topics of an assignment whose names are known, and whether these are all.
@@ -254,7 +254,7 @@ impl Membership {
         let Some(target) = self.member.to_reconcile().cloned() else { return };
         // If the old assignment still waits for a poll, the newer one replaces it.
         if self.reconciliation.as_ref().is_some_and(|it| it.stage == Stage::Waiting && it.target != target)
-            && self.shared.state().call_off()
+            && self.shared.state().cancel_rebalance()
         {
             self.shared.wake.notify_one();
             self.shared.ready.notify_waiters();
@@ -289,7 +289,7 @@ impl Membership {
         let granted = {
             let mut state = self.shared.state();
             match std::mem::take(&mut state.permission) {
-                Permission::Granted(positions) => Some(positions),
+                RevokePermission::Granted(positions) => Some(positions),
                 other => {
                     state.permission = other;
                     None

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-pub use self::protocol::{BoxFuture, GroupProtocol, Interruption, Next};
+pub use self::protocol::{BoxFuture, GroupProtocol, Interruption, NextStep};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
@@ -55,7 +55,7 @@ impl GroupSettings {
 }
 
 /// The group's state according to a heartbeat that did not fence the member.
-pub(crate) enum Beat {
+pub(crate) enum HeartbeatStatus {
     Fine,
     Rebalancing,
 }
@@ -92,17 +92,17 @@ impl Group {
     pub fn work<'a>(&'a mut self, protocol: &'a mut dyn GroupProtocol) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let mut failures = 0;
-            let mut next = Next::Wait;
+            let mut next = NextStep::Wait;
             loop {
                 next = match next {
-                    Next::End => return,
-                    Next::Wait => protocol.wait_outside().await,
-                    Next::Leave(reason) => {
+                    NextStep::End => return,
+                    NextStep::Wait => protocol.wait_to_join().await,
+                    NextStep::Leave(reason) => {
                         self.leave(reason).await;
                         self.forget_member(protocol);
-                        Next::Wait
+                        NextStep::Wait
                     }
-                    Next::Join => match self.join(protocol).await {
+                    NextStep::Join => match self.join(protocol).await {
                         Ok(()) => {
                             failures = 0;
                             self.stay(protocol).await
@@ -124,8 +124,8 @@ impl Group {
 
     /// Waits for `work` and sends heartbeats meanwhile. Drops it and returns `Err` if the group no
     /// longer has this member. `work` must not send on the connection for [`Use::Coordinator`].
-    pub async fn beating_until<T>(&mut self, protocol: &mut dyn GroupProtocol, work: impl Future<Output = T>) -> Result<T, Next> {
-        self.beating_on(protocol, Use::Coordinator, work).await
+    pub async fn heartbeat_until<T>(&mut self, protocol: &mut dyn GroupProtocol, work: impl Future<Output = T>) -> Result<T, NextStep> {
+        self.heartbeat_on(protocol, Use::Coordinator, work).await
     }
 
     /// Leaves the group, unless this is a static member.
@@ -146,10 +146,10 @@ impl Group {
     }
 
     /// Waits until the protocol is woken, or until a heartbeat is due and sends it. Returns `Err`
-    /// as [`Group::beating_until`].
-    pub(crate) async fn wake_or_beat(&mut self, protocol: &mut dyn GroupProtocol) -> Result<Beat, Next> {
+    /// as [`Group::heartbeat_until`].
+    pub(crate) async fn wake_or_beat(&mut self, protocol: &mut dyn GroupProtocol) -> Result<HeartbeatStatus, NextStep> {
         tokio::select! {
-            () = protocol.wake().notified() => Ok(Beat::Fine),
+            () = protocol.wake().notified() => Ok(HeartbeatStatus::Fine),
             () = sleep_until(self.last_beat + self.settings.heartbeat_interval) => self.beat(protocol, Use::Coordinator).await,
         }
     }
@@ -220,11 +220,11 @@ impl Group {
             ErrorCode::MemberIdRequired => {
                 self.set_member(protocol, response.member_id, self.generation);
                 self.reason = "need to re-join with the given member-id";
-                Err(Next::Join.into())
+                Err(NextStep::Join.into())
             }
             ErrorCode::RebalanceInProgress => {
                 sleep(self.cluster.backoff().pause(0)).await;
-                Err(Next::Join.into())
+                Err(NextStep::Join.into())
             }
             code => Err(self.refused(protocol, code)),
         }
@@ -249,10 +249,10 @@ impl Group {
             ..Default::default()
         };
         let answer = self.connection(Use::Coordinator).await?.start(&request).map_err(ClientError::from)?.answer();
-        let synced = self.beating_on(protocol, Use::General, answer).await?.map_err(ClientError::from)?;
+        let synced = self.heartbeat_on(protocol, Use::General, answer).await?.map_err(ClientError::from)?;
         match ErrorCode::from_code(synced.error_code) {
             ErrorCode::None => Ok(synced.assignment),
-            ErrorCode::RebalanceInProgress => Err(Next::Join.into()),
+            ErrorCode::RebalanceInProgress => Err(NextStep::Join.into()),
             code => Err(self.refused(protocol, code)),
         }
     }
@@ -264,16 +264,16 @@ impl Group {
             ErrorCode::IllegalGeneration => self.lose(protocol),
             code => return Interruption::Failed(code.into()),
         }
-        Next::Wait.into()
+        NextStep::Wait.into()
     }
 
     /// Backs off after `failures` earlier consecutive failures, unless the member must stop.
-    async fn join_failed(&mut self, protocol: &mut dyn GroupProtocol, error: ClientError, failures: u32) -> Next {
+    async fn join_failed(&mut self, protocol: &mut dyn GroupProtocol, error: ClientError, failures: u32) -> NextStep {
         self.recover(&error);
         if error.is(ErrorCode::FencedInstanceId) {
             self.lose(protocol);
             protocol.on_error(error);
-            return Next::End;
+            return NextStep::End;
         }
         let fatal = !error.recovery().is_retriable();
         tracing::debug!(target: LOGGER, %error, "joining the group failed");
@@ -281,30 +281,30 @@ impl Group {
             protocol.on_join_failed(error);
         }
         sleep(self.cluster.backoff().pause(failures)).await;
-        if fatal { Next::Wait } else { Next::Join }
+        if fatal { NextStep::Wait } else { NextStep::Join }
     }
 
     /// Stays a member until there is a reason to join again or to leave.
-    async fn stay(&mut self, protocol: &mut dyn GroupProtocol) -> Next {
+    async fn stay(&mut self, protocol: &mut dyn GroupProtocol) -> NextStep {
         loop {
             if let Some(next) = protocol.check(self) {
                 return next;
             }
             match self.wake_or_beat(protocol).await {
-                Ok(Beat::Fine) => {}
-                Ok(Beat::Rebalancing) => {
+                Ok(HeartbeatStatus::Fine) => {}
+                Ok(HeartbeatStatus::Rebalancing) => {
                     self.reason = "group is already rebalancing";
-                    return Next::Join;
+                    return NextStep::Join;
                 }
                 Err(next) => return next,
             }
         }
     }
 
-    /// As [`Group::beating_until`], with the heartbeats on the connection for `beats`. They have to
+    /// As [`Group::heartbeat_until`], with the heartbeats on the connection for `beats`. They have to
     /// use another connection than `work`, because a broker handles the requests of one connection
     /// one after another.
-    async fn beating_on<T>(&mut self, protocol: &mut dyn GroupProtocol, beats: Use, work: impl Future<Output = T>) -> Result<T, Next> {
+    async fn heartbeat_on<T>(&mut self, protocol: &mut dyn GroupProtocol, beats: Use, work: impl Future<Output = T>) -> Result<T, NextStep> {
         let mut work = std::pin::pin!(work);
         self.last_beat = Instant::now();
         loop {
@@ -321,28 +321,28 @@ impl Group {
     }
 
     /// Sends one heartbeat. If it fails, the next one will show why. Returns `Err` as
-    /// [`Group::beating_until`]. The future is boxed, because generic code calls this.
-    fn beat<'a>(&'a mut self, protocol: &'a mut dyn GroupProtocol, use_: Use) -> BoxFuture<'a, Result<Beat, Next>> {
+    /// [`Group::heartbeat_until`]. The future is boxed, because generic code calls this.
+    fn beat<'a>(&'a mut self, protocol: &'a mut dyn GroupProtocol, use_: Use) -> BoxFuture<'a, Result<HeartbeatStatus, NextStep>> {
         Box::pin(async move {
             self.last_beat = Instant::now();
             if self.generation < 0 {
-                return Err(Next::Wait);
+                return Err(NextStep::Wait);
             }
             let error = match self.send_heartbeat(use_).await {
-                Ok(ErrorCode::None) => return Ok(Beat::Fine),
-                Ok(ErrorCode::RebalanceInProgress) => return Ok(Beat::Rebalancing),
+                Ok(ErrorCode::None) => return Ok(HeartbeatStatus::Fine),
+                Ok(ErrorCode::RebalanceInProgress) => return Ok(HeartbeatStatus::Rebalancing),
                 Ok(ErrorCode::UnknownMemberId) => {
                     self.forget_member(protocol);
-                    return Err(Next::Wait);
+                    return Err(NextStep::Wait);
                 }
                 Ok(ErrorCode::IllegalGeneration) => {
                     self.lose(protocol);
-                    return Err(Next::Wait);
+                    return Err(NextStep::Wait);
                 }
                 Ok(ErrorCode::FencedInstanceId) => {
                     self.lose(protocol);
                     protocol.on_error(ErrorCode::FencedInstanceId.into());
-                    return Err(Next::End);
+                    return Err(NextStep::End);
                 }
                 Ok(code) => ClientError::from(code),
                 Err(ClientError::TimedOut { .. }) => ErrorCode::CoordinatorNotAvailable.into(),
@@ -352,13 +352,13 @@ impl Group {
             self.recover(&error);
             if !error.recovery().is_retriable() {
                 protocol.on_error(error);
-                return Ok(Beat::Fine);
+                return Ok(HeartbeatStatus::Fine);
             }
             // This is earlier than the interval, because a new coordinator measures the session
             // from the first request of the member.
             let pause = self.cluster.backoff().pause(0);
             self.last_beat = (Instant::now() + pause).checked_sub(self.settings.heartbeat_interval).unwrap_or(self.last_beat);
-            Ok(Beat::Fine)
+            Ok(HeartbeatStatus::Fine)
         })
     }
 

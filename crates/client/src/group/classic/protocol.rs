@@ -17,9 +17,9 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// What a member does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Next {
+pub enum NextStep {
     Join,
-    /// Send nothing until [`GroupProtocol::wait_outside`] returns.
+    /// Send nothing until [`GroupProtocol::wait_to_join`] returns.
     Wait,
     /// Leave for this reason, forget the member id, and then wait.
     Leave(&'static str),
@@ -32,13 +32,13 @@ pub enum Next {
 #[non_exhaustive]
 pub enum Interruption {
     /// The member has to do something else.
-    Next(Next),
+    Next(NextStep),
     /// The member backs off. Then it joins again, or waits if the error is not retriable.
     Failed(ClientError),
 }
 
-impl From<Next> for Interruption {
-    fn from(next: Next) -> Interruption {
+impl From<NextStep> for Interruption {
+    fn from(next: NextStep) -> Interruption {
         Interruption::Next(next)
     }
 }
@@ -59,13 +59,13 @@ pub trait GroupProtocol: Send {
     fn protocol_type(&self) -> &'static str;
 
     /// Waits until the member may join, or has to leave. By default it joins at once.
-    fn wait_outside(&mut self) -> BoxFuture<'_, Next> {
-        Box::pin(async { Next::Join })
+    fn wait_to_join(&mut self) -> BoxFuture<'_, NextStep> {
+        Box::pin(async { NextStep::Join })
     }
 
     /// Gives up what the member must not hold during a rebalance. This is called before each
     /// JoinGroup, also before one that is repeated.
-    fn on_join_prepare<'a>(&'a mut self, _group: &'a mut Group) -> BoxFuture<'a, Result<(), Next>> {
+    fn on_join_prepare<'a>(&'a mut self, _group: &'a mut Group) -> BoxFuture<'a, Result<(), NextStep>> {
         Box::pin(async { Ok(()) })
     }
 
@@ -94,7 +94,7 @@ pub trait GroupProtocol: Send {
 
     /// Returns what a member with an assignment has to do; `None` if it stays. This is called after
     /// the join, after each heartbeat, and when [`GroupProtocol::wake`] is notified.
-    fn check(&mut self, _group: &mut Group) -> Option<Next> {
+    fn check(&mut self, _group: &mut Group) -> Option<NextStep> {
         None
     }
 

@@ -17,7 +17,7 @@ use crate::producer::batch::Batch;
 pub(super) type Response = Result<ProduceResponse, RequestError>;
 
 /// The batches of an in-flight Produce request.
-pub(super) struct Sent {
+pub(super) struct SentBatches {
     /// The batches that have no result yet.
     pub(super) batches: Vec<Batch>,
     /// The partitions of batches that expired in flight, and their memory until the request ends.
@@ -26,7 +26,7 @@ pub(super) struct Sent {
 }
 
 struct Request {
-    sent: Sent,
+    sent: SentBatches,
     response: Pin<Box<dyn Future<Output = Response> + Send>>,
 }
 
@@ -38,12 +38,12 @@ impl InFlightRequests {
         self.0.len()
     }
 
-    pub(super) fn push(&mut self, sent: Sent, response: impl Future<Output = Response> + Send + 'static) {
+    pub(super) fn push(&mut self, sent: SentBatches, response: impl Future<Output = Response> + Send + 'static) {
         self.0.push_back(Request { sent, response: Box::pin(response) });
     }
 
     /// Takes out the oldest request if it has ended.
-    pub(super) fn poll_oldest(&mut self, context: &mut Context<'_>) -> Option<(Sent, Response)> {
+    pub(super) fn poll_oldest(&mut self, context: &mut Context<'_>) -> Option<(SentBatches, Response)> {
         let Poll::Ready(response) = self.0.front_mut()?.response.as_mut().poll(context) else { return None };
         Some((self.0.pop_front()?.sent, response))
     }

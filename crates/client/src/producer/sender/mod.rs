@@ -24,9 +24,9 @@ use ottla_wire::protocol::records::Records;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use self::in_flight::{InFlightRequests, Response, Sent};
+use self::in_flight::{InFlightRequests, Response, SentBatches};
 use super::Shared;
-use super::accumulator::Terms;
+use super::accumulator::DrainParams;
 use super::batch::{Batch, Outcome};
 use super::coordination;
 use super::result_order::Finished;
@@ -45,7 +45,7 @@ const LAST_BY_NAME: i16 = 12;
 const LAST_BEFORE_VERSION_2: i16 = 11;
 
 #[derive(Clone, Debug)]
-pub(super) struct Sending {
+pub(super) struct SenderConfig {
     pub(super) acks: i16,
     pub(super) retries: u32,
     pub(super) max_in_flight: usize,
@@ -71,7 +71,7 @@ struct BrokerState {
     in_flight: InFlightRequests,
 }
 
-enum Identity {
+enum ProducerIdState {
     /// No idempotent producer id is needed: idempotence is off, or transactions manage the id.
     NotWanted,
     Wanted {
@@ -89,13 +89,13 @@ pub(super) struct Sender {
     cluster: Cluster,
     /// The metadata snapshot for this loop iteration.
     metadata: Arc<Metadata>,
-    sending: Sending,
+    sending: SenderConfig,
     backoff: Backoff,
     brokers: HashMap<i32, BrokerState>,
     tasks: JoinSet<Event>,
     /// The results to report as soon as the accumulator is unlocked.
     due: Vec<Finished>,
-    identity: Identity,
+    identity: ProducerIdState,
     /// Partitions whose sequences restart in the next epoch. Any entry triggers an epoch bump.
     rewrite: BTreeSet<TopicPartition>,
     refresh_wanted: bool,
@@ -106,8 +106,8 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn new(shared: Arc<Shared>, cluster: Cluster, sending: Sending, backoff: Backoff, wants_id: bool) -> Sender {
-        let identity = if wants_id { Identity::Wanted { after: None, failures: 0 } } else { Identity::NotWanted };
+    pub(super) fn new(shared: Arc<Shared>, cluster: Cluster, sending: SenderConfig, backoff: Backoff, wants_id: bool) -> Sender {
+        let identity = if wants_id { ProducerIdState::Wanted { after: None, failures: 0 } } else { ProducerIdState::NotWanted };
         Sender {
             shared,
             metadata: Arc::default(),
@@ -182,14 +182,14 @@ impl Sender {
         let now = Instant::now();
         let mut next = None;
         self.expire(now, &mut next);
-        self.settle_identity(now, &mut next);
+        self.ensure_producer_id(now, &mut next);
         self.coordinate(now, &mut next);
         let metadata = self.cluster.metadata();
-        let news = !Arc::ptr_eq(&metadata, &self.metadata);
+        let update = !Arc::ptr_eq(&metadata, &self.metadata);
         let ready = {
             let mut accumulator = self.shared.accumulator();
-            if news {
-                accumulator.learn_all(&metadata);
+            if update {
+                accumulator.update_topics(&metadata);
             }
             accumulator.ready(&metadata, now, self.shared.memory_is_short(), &self.backoff)
         };
@@ -230,12 +230,12 @@ impl Sender {
             return false;
         }
         let producer = match &self.identity {
-            Identity::NotWanted => self.shared.accumulator().transactions.as_ref().and_then(|transactions| transactions.producer()),
-            Identity::Known(producer) => Some(*producer),
-            Identity::Wanted { .. } | Identity::Requested { .. } => return false,
+            ProducerIdState::NotWanted => self.shared.accumulator().transactions.as_ref().and_then(|transactions| transactions.producer()),
+            ProducerIdState::Known(producer) => Some(*producer),
+            ProducerIdState::Wanted { .. } | ProducerIdState::Requested { .. } => return false,
         };
         let (metadata, max_size) = (&*self.metadata, self.sending.max_request_size);
-        let terms = Terms { metadata, max_size, now, producer, backoff: &self.backoff };
+        let terms = DrainParams { metadata, max_size, now, producer, backoff: &self.backoff };
         let batches = self.shared.accumulator().drain(broker, partitions, &terms);
         if batches.is_empty() {
             return false;
@@ -260,7 +260,7 @@ impl Sender {
                     sealed.push(batch);
                 }
                 Err(error) => {
-                    self.shared.accumulator().landed(&batch.topic_partition);
+                    self.shared.accumulator().end_in_flight(&batch.topic_partition);
                     self.fail(batch, super::unwritable(&error), Vec::new());
                 }
             }
@@ -307,7 +307,7 @@ impl Sender {
         };
         let has_answer = self.sending.acks != 0;
         let pending = version.and_then(|version| connection.start_at(&request, version, self.cluster.request_timeout(), has_answer));
-        let sent = Sent { batches, expired: Vec::new(), names };
+        let sent = SentBatches { batches, expired: Vec::new(), names };
         self.brokers.entry(broker).or_default().in_flight.push(sent, async move { pending?.answer().await });
     }
 
@@ -325,16 +325,16 @@ impl Sender {
                     }
                 }
             }
-            Event::ProducerId(Ok(producer)) => self.identity = Identity::Known(producer),
+            Event::ProducerId(Ok(producer)) => self.identity = ProducerIdState::Known(producer),
             Event::ProducerId(Err(error)) => {
-                let failures = if let Identity::Requested { failures } = self.identity { failures } else { 0 };
+                let failures = if let ProducerIdState::Requested { failures } = self.identity { failures } else { 0 };
                 if error.recovery().is_retriable() {
                     self.shared.set_last_error(error);
                     let after = Instant::now() + self.backoff.pause(failures);
-                    self.identity = Identity::Wanted { after: Some(after), failures: failures + 1 };
+                    self.identity = ProducerIdState::Wanted { after: Some(after), failures: failures + 1 };
                 } else {
                     self.fail_all(&error);
-                    self.identity = Identity::Wanted { after: Some(Instant::now() + self.backoff.pause(failures)), failures: failures + 1 };
+                    self.identity = ProducerIdState::Wanted { after: Some(Instant::now() + self.backoff.pause(failures)), failures: failures + 1 };
                 }
             }
             Event::Coordinated { job, answer, raises_epochs } => {
@@ -394,7 +394,7 @@ impl Sender {
         let mut lost = Vec::new();
         if let Some(error) = transactions.fatal_error().cloned().or_else(|| transactions.leave_authorization_error()) {
             lost.extend(accumulator.take_all().into_iter().map(|batch| (batch, error.clone())));
-        } else if let Some(error) = transactions.unsent_are_lost() {
+        } else if let Some(error) = transactions.error_for_unsent() {
             lost.extend(accumulator.take_unsent().into_iter().map(|batch| (batch, error.clone())));
         }
         for (batch, error) in lost {
@@ -414,32 +414,32 @@ impl Sender {
     }
 
     /// Requests a producer id or bumps the epoch, if needed.
-    fn settle_identity(&mut self, now: Instant, next: &mut Option<Instant>) {
-        if let Identity::Known(producer) = self.identity {
+    fn ensure_producer_id(&mut self, now: Instant, next: &mut Option<Instant>) {
+        if let ProducerIdState::Known(producer) = self.identity {
             let unresolved = self.shared.accumulator().resolve_sequences();
             self.rewrite.extend(unresolved);
             if !self.rewrite.is_empty() {
                 if producer.epoch == i16::MAX {
-                    self.identity = Identity::Wanted { after: None, failures: 0 };
+                    self.identity = ProducerIdState::Wanted { after: None, failures: 0 };
                 } else {
                     let bumped = ProducerIdAndEpoch { id: producer.id, epoch: producer.epoch + 1 };
                     self.take_epoch(bumped);
                 }
             }
         }
-        if let Identity::Wanted { after, failures } = self.identity {
+        if let ProducerIdState::Wanted { after, failures } = self.identity {
             if let Some(after) = after.filter(|after| *after > now) {
                 *next = earlier(*next, Some(after));
                 return;
             }
-            self.identity = Identity::Requested { failures };
+            self.identity = ProducerIdState::Requested { failures };
             let cluster = self.cluster.clone();
             self.tasks.spawn(async move { Event::ProducerId(init_producer_id(&cluster).await) });
         }
     }
 
     fn take_epoch(&mut self, producer: ProducerIdAndEpoch) {
-        self.identity = Identity::Known(producer);
+        self.identity = ProducerIdState::Known(producer);
         let mut accumulator = self.shared.accumulator();
         for topic_partition in std::mem::take(&mut self.rewrite) {
             if let Some(sequences) = accumulator.sequences(&topic_partition) {
@@ -476,7 +476,7 @@ impl Sender {
 }
 
 /// Waits until the oldest request of a broker has ended, and returns all that have by then.
-async fn responses(brokers: &mut HashMap<i32, BrokerState>) -> Vec<(Sent, Response)> {
+async fn responses(brokers: &mut HashMap<i32, BrokerState>) -> Vec<(SentBatches, Response)> {
     poll_fn(|context| {
         let mut ended = Vec::new();
         for broker in brokers.values_mut() {

@@ -12,22 +12,22 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::produce_response::PartitionProduceResponse;
 use tokio::time::Instant;
 
-use super::in_flight::{Response, Sent};
+use super::in_flight::{Response, SentBatches};
 use super::{Sender, earlier};
 use crate::conn::RequestError;
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
 use crate::producer::Shared;
 use crate::producer::batch::{Batch, Outcome};
-use crate::producer::sequences::Verdict;
+use crate::producer::sequences::ErrorAction;
 use crate::retry::{Recovery, recovery};
 
 impl Sender {
-    pub(super) fn answered(&mut self, Sent { batches, expired, names }: Sent, response: Response) {
+    pub(super) fn answered(&mut self, SentBatches { batches, expired, names }: SentBatches, response: Response) {
         {
             let mut accumulator = self.shared.accumulator();
             for partition in batches.iter().map(|batch| &batch.topic_partition).chain(expired.iter().map(|(partition, _)| partition)) {
-                accumulator.landed(partition);
+                accumulator.end_in_flight(partition);
             }
         }
         let mut answers: HashMap<TopicPartition, (Uuid, PartitionProduceResponse)> = HashMap::new();
@@ -105,13 +105,13 @@ impl Sender {
             drop(accumulator);
             return self.report();
         }
-        batch.may_be_stored |= !is_refusal(code);
+        batch.may_be_stored |= !proves_not_appended(code);
         if code == ErrorCode::MessageTooLarge && batch.record_count > 1 {
             match self.split(&batch) {
                 Ok(parts) => {
                     let mut accumulator = self.shared.accumulator();
                     accumulator.reset_ratio(&batch.topic_partition.topic);
-                    let results = place_parts(&mut batch, parts);
+                    let results = distribute_callbacks(&mut batch, parts);
                     let outcome = Outcome::Split(results.iter().map(|(first, part)| (*first, Arc::clone(&part.result))).collect());
                     accumulator.replace(batch.id, &batch.topic_partition, results.into_iter().map(|(_, part)| part).collect());
                     drop(accumulator);
@@ -124,7 +124,7 @@ impl Sender {
         let what = recovery(code);
         if what == Recovery::RefreshMetadata {
             let leader = &answer.current_leader;
-            let told = self.cluster.take_hint(&batch.topic_partition, topic_id, leader.leader_id, leader.leader_epoch);
+            let told = self.cluster.apply_hint(&batch.topic_partition, topic_id, leader.leader_id, leader.leader_epoch);
             self.refresh_wanted |= !told;
         }
         let in_time = batch.created.elapsed() < self.sending.delivery_timeout;
@@ -135,11 +135,11 @@ impl Sender {
             let transactional = accumulator.transactions.is_some();
             match accumulator.sequences(&batch.topic_partition) {
                 Some(sequences) => sequences.verdict(batch.id, code, answer.log_start_offset, otherwise, transactional),
-                None if otherwise => Verdict::Retry,
-                None => Verdict::Fail,
+                None if otherwise => ErrorAction::Retry,
+                None => ErrorAction::Fail,
             }
         };
-        if verdict == Verdict::Abandon {
+        if verdict == ErrorAction::Abandon {
             let message = format!(
                 "{} record(s) for {} may or may not be stored: their request got no response, and an older record has failed",
                 batch.record_count, batch.topic_partition
@@ -147,15 +147,15 @@ impl Sender {
             return self.fail(batch, ApiError::new(ErrorCode::RequestTimedOut, Some(message)).into(), Vec::new());
         }
         let error = ClientError::Api(ApiError::new(code, answer.error_message));
-        if verdict != Verdict::Fail && in_time && attempts_left {
+        if verdict != ErrorAction::Fail && in_time && attempts_left {
             tracing::debug!(partition = %batch.topic_partition, %error, attempts = batch.attempts, "retrying a batch");
-            if verdict == Verdict::RetryWithNewEpoch {
+            if verdict == ErrorAction::RetryWithNewEpoch {
                 self.rewrite.insert(batch.topic_partition.clone());
             }
             self.shared.set_last_error(error);
             batch.attempts += 1;
             let mut accumulator = self.shared.accumulator();
-            if verdict == Verdict::RetryFromZero
+            if verdict == ErrorAction::RetryFromZero
                 && let Some(producer) = accumulator.transactions.as_ref().and_then(|transactions| transactions.producer())
                 && let Some(sequences) = accumulator.sequences(&batch.topic_partition)
             {
@@ -281,12 +281,12 @@ impl Sender {
 
 /// Returns whether an error proves that the attempt has stored nothing. Most temporary errors do
 /// not: a leader can also send them after the append, while it waits for its followers.
-fn is_refusal(code: ErrorCode) -> bool {
+fn proves_not_appended(code: ErrorCode) -> bool {
     code == ErrorCode::NotEnoughReplicas || (code != ErrorCode::UnknownServerError && !recovery(code).is_retriable())
 }
 
 /// Moves a split batch's callbacks to its parts. Returns each part with its first record's index.
-fn place_parts(batch: &mut Batch, parts: Vec<Batch>) -> Vec<(u32, Batch)> {
+fn distribute_callbacks(batch: &mut Batch, parts: Vec<Batch>) -> Vec<(u32, Batch)> {
     let mut placed = Vec::new();
     let mut first = 0;
     for part in parts {

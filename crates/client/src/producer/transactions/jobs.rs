@@ -48,13 +48,13 @@ impl Completion {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::producer) enum Work {
+pub(in crate::producer) enum TxnRequest {
     /// `raise` requests an epoch bump after an error, instead of the initial epoch.
     InitProducerId {
         raise: bool,
     },
     AddPartitions(BTreeSet<TopicPartition>),
-    /// Only before `transaction.version` 2. [`Work::CommitOffsets`] follows.
+    /// Only before `transaction.version` 2. [`TxnRequest::CommitOffsets`] follows.
     AddOffsets {
         group: ConsumerGroupMetadata,
         offsets: Offsets,
@@ -70,15 +70,15 @@ pub(in crate::producer) enum Work {
     },
 }
 
-impl Work {
+impl TxnRequest {
     /// Returns the priority of a request; lower ones go first. The end of a transaction comes last,
     /// except for the request for the epoch of the next transaction.
     pub(super) fn priority(&self) -> u8 {
         match self {
-            Work::InitProducerId { raise: false } => 1,
-            Work::AddPartitions(_) | Work::AddOffsets { .. } | Work::CommitOffsets { .. } => 2,
-            Work::End { .. } => 3,
-            Work::InitProducerId { raise: true } => 4,
+            TxnRequest::InitProducerId { raise: false } => 1,
+            TxnRequest::AddPartitions(_) | TxnRequest::AddOffsets { .. } | TxnRequest::CommitOffsets { .. } => 2,
+            TxnRequest::End { .. } => 3,
+            TxnRequest::InitProducerId { raise: true } => 4,
         }
     }
 }
@@ -86,7 +86,7 @@ impl Work {
 /// A queued coordinator request, with the producer state needed to build it.
 #[derive(Debug)]
 pub(in crate::producer) struct Job {
-    pub(in crate::producer) work: Work,
+    pub(in crate::producer) work: TxnRequest,
     pub(in crate::producer) transactional_id: Arc<str>,
     pub(in crate::producer) transaction_timeout_ms: i32,
     /// `None` before the producer has its first id.
@@ -100,7 +100,7 @@ pub(in crate::producer) struct Job {
 impl Job {
     pub(in crate::producer) fn coordinator(&self) -> (CoordinatorKind, &str) {
         match &self.work {
-            Work::CommitOffsets { group, .. } => (CoordinatorKind::Group, &group.group_id),
+            TxnRequest::CommitOffsets { group, .. } => (CoordinatorKind::Group, &group.group_id),
             _ => (CoordinatorKind::Transaction, &self.transactional_id),
         }
     }

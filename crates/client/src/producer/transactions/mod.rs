@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-pub(super) use jobs::{Completion, Job, Offsets, Work};
+pub(super) use jobs::{Completion, Job, Offsets, TxnRequest};
 pub(super) use responses::JobResponse;
 
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -107,10 +107,10 @@ pub(super) struct Transactions {
     /// Whether a coordinator knows, or may know, anything of the transaction.
     started: bool,
     /// Whether the producer has to ask for a new epoch after the end of the transaction.
-    raise_epoch: bool,
+    bump_epoch: bool,
     version_2: bool,
     features_epoch: i64,
-    coordinator_raises_epochs: bool,
+    coordinator_bumps_epochs: bool,
     new_partitions: BTreeSet<TopicPartition>,
     pending_partitions: BTreeSet<TopicPartition>,
     partitions: BTreeSet<TopicPartition>,
@@ -138,10 +138,10 @@ impl Transactions {
             error: None,
             producer: None,
             started: false,
-            raise_epoch: false,
+            bump_epoch: false,
             version_2: false,
             features_epoch: -1,
-            coordinator_raises_epochs: false,
+            coordinator_bumps_epochs: false,
             new_partitions: BTreeSet::new(),
             pending_partitions: BTreeSet::new(),
             partitions: BTreeSet::new(),
@@ -233,7 +233,7 @@ impl Transactions {
         Ok(done)
     }
 
-    fn enqueue(&mut self, work: Work, done: Arc<Completion>) {
+    fn enqueue(&mut self, work: TxnRequest, done: Arc<Completion>) {
         self.next_order += 1;
         self.jobs.push(Job {
             work,
@@ -252,7 +252,7 @@ impl Transactions {
             this.check_error()?;
             this.move_to(State::Initializing)?;
             let done = Arc::<Completion>::default();
-            this.enqueue(Work::InitProducerId { raise: false }, Arc::clone(&done));
+            this.enqueue(TxnRequest::InitProducerId { raise: false }, Arc::clone(&done));
             Ok(done)
         })
     }
@@ -267,7 +267,7 @@ impl Transactions {
         let before = self.version_2;
         self.version_2 = announced.level >= 2;
         if !initializing && !before && self.version_2 {
-            self.raise_epoch = true;
+            self.bump_epoch = true;
         }
     }
 
@@ -301,7 +301,7 @@ impl Transactions {
         self.add_new_partitions();
         let done = Arc::<Completion>::default();
         // Enqueue before the version can change: a transaction must end in its original protocol.
-        self.enqueue(Work::End { commit, version_2: self.version_2 }, Arc::clone(&done));
+        self.enqueue(TxnRequest::End { commit, version_2: self.version_2 }, Arc::clone(&done));
         if let Some(announced) = announced {
             self.learn_version(announced, false);
         }
@@ -318,9 +318,9 @@ impl Transactions {
         let done = Arc::<Completion>::default();
         if self.version_2 {
             self.started = true;
-            self.enqueue(Work::CommitOffsets { group, offsets }, Arc::clone(&done));
+            self.enqueue(TxnRequest::CommitOffsets { group, offsets }, Arc::clone(&done));
         } else {
-            self.enqueue(Work::AddOffsets { group, offsets }, Arc::clone(&done));
+            self.enqueue(TxnRequest::AddOffsets { group, offsets }, Arc::clone(&done));
         }
         Ok(done)
     }
@@ -359,12 +359,12 @@ impl Transactions {
     fn add_new_partitions(&mut self) {
         if !self.new_partitions.is_empty() {
             self.pending_partitions.append(&mut self.new_partitions);
-            self.enqueue(Work::AddPartitions(self.pending_partitions.clone()), Arc::default());
+            self.enqueue(TxnRequest::AddPartitions(self.pending_partitions.clone()), Arc::default());
         }
     }
 
     /// Returns the error with which to fail the unsent batches, if they must not be sent.
-    pub(super) fn unsent_are_lost(&self) -> Option<ClientError> {
+    pub(super) fn error_for_unsent(&self) -> Option<ClientError> {
         match self.state {
             State::AbortableError => self.error.clone(),
             State::Aborting => Some(TransactionError::Aborted.into()),
@@ -402,7 +402,7 @@ impl Transactions {
                 self.jobs.remove(at).done.complete(Err(error));
                 continue;
             }
-            let is_end = matches!(self.jobs[at].work, Work::End { .. });
+            let is_end = matches!(self.jobs[at].work, TxnRequest::End { .. });
             if is_end && batches_under_way {
                 return None;
             }
@@ -431,12 +431,12 @@ impl Transactions {
     ///
     /// Only now is it known whether one is needed, because batches can fail until the end.
     fn reset(&mut self, done: &Arc<Completion>) -> bool {
-        let next = if self.raise_epoch { State::Initializing } else { State::Ready };
+        let next = if self.bump_epoch { State::Initializing } else { State::Ready };
         if self.move_to(next).is_err() {
             return true;
         }
-        if std::mem::take(&mut self.raise_epoch) {
-            self.enqueue(Work::InitProducerId { raise: true }, Arc::clone(done));
+        if std::mem::take(&mut self.bump_epoch) {
+            self.enqueue(TxnRequest::InitProducerId { raise: true }, Arc::clone(done));
         }
         self.started = false;
         self.new_partitions.clear();
@@ -445,12 +445,12 @@ impl Transactions {
         next == State::Ready
     }
 
-    fn client_raises_epochs(&self) -> bool {
-        self.coordinator_raises_epochs && !self.version_2
+    fn client_bumps_epochs(&self) -> bool {
+        self.coordinator_bumps_epochs && !self.version_2
     }
 
     fn can_abort(&self) -> bool {
-        self.coordinator_raises_epochs || self.version_2
+        self.coordinator_bumps_epochs || self.version_2
     }
 
     fn abortable(&mut self, error: ClientError) -> ClientError {
@@ -520,7 +520,7 @@ impl Transactions {
             };
             // In the same epoch a leader could treat a batch of the next transaction as a duplicate
             // of the failed one, and acknowledge it without storing it.
-            self.raise_epoch |= self.client_raises_epochs();
+            self.bump_epoch |= self.client_bumps_epochs();
             self.abortable(error);
         }
     }
@@ -529,7 +529,7 @@ impl Transactions {
     pub(super) fn deliveries_unknown(&mut self) {
         let what = "The client hasn't received acknowledgment for some previously sent messages and can no longer retry them.";
         if self.can_abort() {
-            self.raise_epoch |= self.client_raises_epochs();
+            self.bump_epoch |= self.client_bumps_epochs();
             self.abortable(api(ErrorCode::TransactionAbortable, format!("{what} It is safe to abort the transaction and continue.")));
         } else {
             self.fatal(api(ErrorCode::UnknownServerError, format!("{what} It isn't safe to continue.")));

@@ -65,7 +65,7 @@ impl Fixture {
         self.transactions.next_job(false, self.now, &mut None)
     }
 
-    fn work(&mut self) -> Option<Work> {
+    fn work(&mut self) -> Option<TxnRequest> {
         self.next().map(|job| {
             let work = job.work.clone();
             self.transactions.in_flight = false;
@@ -153,13 +153,13 @@ fn before_version_2_partitions_are_added_before_anything_is_sent_to_them() {
     fixture.transactions.add_partition(&partition(0));
     fixture.transactions.add_partition(&partition(1));
     assert!(!fixture.transactions.may_send_to(&partition(0)));
-    assert_eq!(fixture.work(), Some(Work::AddPartitions(BTreeSet::from([partition(0), partition(1)]))));
+    assert_eq!(fixture.work(), Some(TxnRequest::AddPartitions(BTreeSet::from([partition(0), partition(1)]))));
     fixture.answer(added(&[(0, ErrorCode::None), (1, ErrorCode::None)]));
     assert!(fixture.transactions.may_send_to(&partition(0)) && fixture.transactions.may_send_to(&partition(1)));
     fixture.transactions.add_partition(&partition(0));
     assert_eq!(fixture.work(), None, "once");
     let done = fixture.transactions.commit(None).expect("begins");
-    assert_eq!(fixture.work(), Some(Work::End { commit: true, version_2: false }));
+    assert_eq!(fixture.work(), Some(TxnRequest::End { commit: true, version_2: false }));
     assert_eq!(fixture.answer(ended(None, ErrorCode::None)), FollowUp::default(), "the epoch stays");
     assert_eq!(Fixture::outcome(&done), Some(Ok(())));
     assert_eq!(fixture.transactions.producer(), Some(ProducerIdAndEpoch { id: 7, epoch: 0 }));
@@ -173,11 +173,11 @@ fn with_version_2_leaders_add_partitions_and_each_end_raises_the_epoch() {
     assert!(fixture.transactions.may_send_to(&partition(0)));
     assert_eq!(fixture.work(), None, "nothing to ask for");
     let sent = fixture.transactions.send_offsets(offsets(), group()).expect("begins");
-    assert!(matches!(fixture.work(), Some(Work::CommitOffsets { .. })));
+    assert!(matches!(fixture.work(), Some(TxnRequest::CommitOffsets { .. })));
     fixture.answer(committed(&[(0, ErrorCode::None), (1, ErrorCode::None)]));
     assert_eq!(Fixture::outcome(&sent), Some(Ok(())));
     let done = fixture.transactions.commit(None).expect("begins");
-    assert_eq!(fixture.work(), Some(Work::End { commit: true, version_2: true }));
+    assert_eq!(fixture.work(), Some(TxnRequest::End { commit: true, version_2: true }));
     assert!(fixture.answer(ended(Some((7, 1)), ErrorCode::None)).reset_sequences);
     assert_eq!(fixture.see(&done), Ok(()));
     assert_eq!(fixture.transactions.producer(), Some(ProducerIdAndEpoch { id: 7, epoch: 1 }));
@@ -186,7 +186,7 @@ fn with_version_2_leaders_add_partitions_and_each_end_raises_the_epoch() {
 }
 
 #[test]
-fn the_end_waits_for_batches_under_way() {
+fn end_txn_waits_for_in_flight_batches() {
     let mut fixture = Fixture::in_transaction(LEVEL_2);
     fixture.transactions.commit(None).expect("begins");
     assert!(fixture.transactions.next_job(true, fixture.now, &mut None).is_none());
@@ -194,7 +194,7 @@ fn the_end_waits_for_batches_under_way() {
 }
 
 #[test]
-fn a_transaction_that_nobody_knows_of_ends_without_a_request() {
+fn empty_transaction_ends_without_a_request() {
     for announced in [LEVEL_1, LEVEL_2] {
         let mut fixture = Fixture::ready(announced);
         fixture.transactions.begin().expect("begins");
@@ -209,20 +209,20 @@ fn a_transaction_that_nobody_knows_of_ends_without_a_request() {
 fn offsets_are_added_and_then_committed_before_version_2() {
     let mut fixture = Fixture::in_transaction(LEVEL_1);
     let done = fixture.transactions.send_offsets(offsets(), group()).expect("begins");
-    assert!(matches!(fixture.work(), Some(Work::AddOffsets { .. })));
+    assert!(matches!(fixture.work(), Some(TxnRequest::AddOffsets { .. })));
     fixture.answer(offsets_added(ErrorCode::None));
     assert_eq!(Fixture::outcome(&done), None);
     let again = [(0, ErrorCode::None), (1, ErrorCode::CoordinatorLoadInProgress)];
     fixture.answer(committed(&again));
     let left = BTreeMap::from([(partition(1), OffsetAndMetadata::from(8))]);
-    assert_eq!(fixture.work(), Some(Work::CommitOffsets { group: group(), offsets: left }), "only what was not taken");
+    assert_eq!(fixture.work(), Some(TxnRequest::CommitOffsets { group: group(), offsets: left }), "only what was not taken");
     assert!(fixture.answer(committed(&[(1, ErrorCode::NotCoordinator)])).find_coordinator);
     fixture.answer(committed(&[(1, ErrorCode::None)]));
     assert_eq!(Fixture::outcome(&done), Some(Ok(())));
 }
 
 #[test]
-fn calls_that_do_not_fit_are_refused_and_change_nothing() {
+fn calls_in_the_wrong_state_fail_without_effect() {
     let mut fixture = Fixture::new();
     let text = |error: ClientError| error.to_string();
     assert_eq!(
@@ -252,7 +252,7 @@ fn a_call_whose_outcome_was_not_seen_can_only_be_repeated() {
 }
 
 #[test]
-fn passing_errors_are_retried_and_moved_coordinators_found() {
+fn retries_transient_errors_and_finds_moved_coordinator() {
     let mut fixture = Fixture::new();
     let done = fixture.transactions.initialize().expect("begins");
     for (answer, find) in [
@@ -348,9 +348,9 @@ fn after_an_abortable_error_only_the_abort_is_sent() {
         ] {
             assert!(is_abortable(&error), "{}: {error}", code.name());
         }
-        assert!(fixture.transactions.unsent_are_lost().is_some());
+        assert!(fixture.transactions.error_for_unsent().is_some());
         let done = fixture.transactions.abort(None).expect("fits");
-        assert_eq!(fixture.work(), Some(Work::End { commit: false, version_2: true }));
+        assert_eq!(fixture.work(), Some(TxnRequest::End { commit: false, version_2: true }));
         fixture.answer(ended(Some((7, 1)), ErrorCode::None));
         assert_eq!(fixture.see(&done), Ok(()));
         fixture.transactions.begin().expect("the next begins");
@@ -365,7 +365,7 @@ fn a_batch_that_fails_during_the_commit_makes_it_fail() {
     assert_eq!(fixture.work(), None);
     assert!(is_abortable(&fixture.see(&done).expect_err("not committed")));
     fixture.transactions.abort(None).expect("fits");
-    assert_eq!(fixture.work(), Some(Work::End { commit: false, version_2: true }));
+    assert_eq!(fixture.work(), Some(TxnRequest::End { commit: false, version_2: true }));
 }
 
 #[test]
@@ -373,11 +373,11 @@ fn before_version_2_the_epoch_is_raised_after_an_error() {
     let mut fixture = Fixture::in_transaction(LEVEL_1);
     fixture.transactions.delivery_failed(&ErrorCode::OutOfOrderSequenceNumber.into());
     let done = fixture.transactions.abort(None).expect("fits");
-    assert_eq!(fixture.work(), Some(Work::End { commit: false, version_2: false }));
+    assert_eq!(fixture.work(), Some(TxnRequest::End { commit: false, version_2: false }));
     fixture.answer(ended(None, ErrorCode::None));
     assert_eq!(Fixture::outcome(&done), None, "the abort includes the new epoch");
     let job = fixture.next().expect("a request");
-    assert_eq!((&job.work, job.producer), (&Work::InitProducerId { raise: true }, Some(ProducerIdAndEpoch { id: 7, epoch: 0 })));
+    assert_eq!((&job.work, job.producer), (&TxnRequest::InitProducerId { raise: true }, Some(ProducerIdAndEpoch { id: 7, epoch: 0 })));
     let follow_up = fixture.transactions.answered(job, init(1, ErrorCode::None), Some(true), fixture.now);
     assert!(follow_up.reset_sequences);
     assert_eq!(fixture.see(&done), Ok(()));
@@ -392,7 +392,7 @@ fn before_version_2_a_failure_during_the_abort_raises_the_epoch_too() {
         let done = fixture.transactions.abort(None).expect("fits");
         fail(&mut fixture.transactions);
         fixture.answer(ended(None, ErrorCode::None));
-        assert_eq!(fixture.work(), Some(Work::InitProducerId { raise: true }));
+        assert_eq!(fixture.work(), Some(TxnRequest::InitProducerId { raise: true }));
         fixture.answer(init(1, ErrorCode::None));
         assert_eq!(fixture.see(&done), Ok(()));
         assert_eq!(fixture.transactions.begin(), Ok(()));
@@ -403,9 +403,9 @@ fn before_version_2_a_failure_during_the_abort_raises_the_epoch_too() {
 fn a_cluster_that_moves_to_version_2_between_transactions_gives_a_new_epoch_first() {
     let mut fixture = Fixture::in_transaction(LEVEL_1);
     fixture.transactions.commit(Some(LEVEL_2)).expect("fits");
-    assert_eq!(fixture.work(), Some(Work::End { commit: true, version_2: false }), "as it began");
+    assert_eq!(fixture.work(), Some(TxnRequest::End { commit: true, version_2: false }), "as it began");
     fixture.answer(ended(None, ErrorCode::None));
-    assert_eq!(fixture.work(), Some(Work::InitProducerId { raise: true }));
+    assert_eq!(fixture.work(), Some(TxnRequest::InitProducerId { raise: true }));
     fixture.answer(init(1, ErrorCode::None));
     assert!(fixture.transactions.is_version_2());
     fixture.transactions.learn_version(LEVEL_1, false);
@@ -413,12 +413,12 @@ fn a_cluster_that_moves_to_version_2_between_transactions_gives_a_new_epoch_firs
 }
 
 #[test]
-fn an_unknown_fate_is_abortable_where_epochs_can_be_raised() {
+fn unresolved_batch_is_abortable_if_epoch_can_be_bumped() {
     let mut fixture = Fixture::in_transaction(LEVEL_1);
     fixture.transactions.deliveries_unknown();
     assert!(is_abortable(&fixture.transactions.check_send().expect_err("refused")));
     let mut fixture = Fixture::in_transaction(LEVEL_1);
-    fixture.transactions.coordinator_raises_epochs = false;
+    fixture.transactions.coordinator_bumps_epochs = false;
     fixture.transactions.deliveries_unknown();
     assert!(is_fatal(&fixture.transactions.check_send().expect_err("refused")));
 }
@@ -436,7 +436,7 @@ fn an_unknown_producer_id_is_fatal_where_epochs_cannot_be_raised() {
 }
 
 #[test]
-fn an_abort_that_can_only_be_aborted_is_fatal() {
+fn abortable_error_during_abort_is_fatal() {
     let mut fixture = Fixture::in_transaction(LEVEL_2);
     let done = fixture.transactions.abort(None).expect("fits");
     fixture.answer(ended(None, ErrorCode::TransactionAbortable));
@@ -491,10 +491,10 @@ fn a_producer_that_was_not_authorized_may_be_initialized_again() {
 }
 
 #[test]
-fn records_of_an_aborted_transaction_are_given_up() {
+fn abort_fails_unsent_records() {
     let mut fixture = Fixture::in_transaction(LEVEL_1);
     fixture.transactions.add_partition(&partition(1));
     fixture.transactions.abort(None).expect("fits");
-    assert_eq!(fixture.transactions.unsent_are_lost(), Some(TransactionError::Aborted.into()));
-    assert_eq!(fixture.work(), Some(Work::End { commit: false, version_2: false }), "and their partitions are not added any more");
+    assert_eq!(fixture.transactions.error_for_unsent(), Some(TransactionError::Aborted.into()));
+    assert_eq!(fixture.work(), Some(TxnRequest::End { commit: false, version_2: false }), "and their partitions are not added any more");
 }

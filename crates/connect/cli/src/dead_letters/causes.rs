@@ -7,13 +7,13 @@ use ottla_cli::exit::{Exit, excerpt};
 use ottla_cli::output::{self, Format, MISSING, print_json};
 use ottla_cli::session::Session;
 use ottla_client::ConsumerRecord;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use super::queue::{HEADERS_KEY, Queue, header, lacks_record};
 use crate::client::Client;
-use crate::explained::Explained;
+use crate::detail_table::DetailTable;
 use crate::status::cause;
 
 /// Further causes count as one, so that messages which quote their records cannot fill the memory.
@@ -31,7 +31,7 @@ pub struct Cause {
 }
 
 /// Returns a message without its numbers, which are mostly offsets, positions and values.
-fn shape(message: &str) -> String {
+fn without_numbers(message: &str) -> String {
     excerpt(message.split(|letter: char| letter.is_ascii_digit()).collect::<String>())
 }
 
@@ -61,7 +61,7 @@ pub async fn causes(queue: &mut Queue, skips_resent: bool) -> anyhow::Result<Vec
         for record in &records {
             let (mut stage, mut message) =
                 (header(record, "stage").map_or_else(|| MISSING.to_owned(), |it| excerpt(&*it)), message(record));
-            let mut key = (stage.clone(), shape(&message));
+            let mut key = (stage.clone(), without_numbers(&message));
             if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
                 (key, stage, message) = (Default::default(), MISSING.to_owned(), format!("other causes, such as: {message}"));
             }
@@ -88,7 +88,7 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
         session.warn(format_args!("no dead letters of '{}' wait in {}", queue.connector, queue.topic));
         return Ok(());
     };
-    let mut table = Explained::new(session, &[output::number("COUNT"), output::text("STAGE"), output::text("LAST AT")], "CAUSE");
+    let mut table = DetailTable::new(session, &[output::number("COUNT"), output::text("STAGE"), output::text("LAST AT")], "CAUSE");
     for it in causes {
         let place = format!("{}:{}", it.partition, it.offset);
         table.row(vec![it.count.into(), it.stage.as_str().into(), place.into()], Some(it.message.clone()));

@@ -9,5 +9,5 @@ mod resend;
 pub(crate) use causes::list;
 pub use causes::{Cause, causes};
 pub use queue::{CONSUMER_PROPERTIES, Queue, dead_letter_topic};
-pub use resend::Resending;
+pub use resend::ResendJob;
 pub(crate) use resend::resend;

@@ -18,7 +18,7 @@ use ottla_cli::session::Session;
 use ottla_client::admin::{ConfigResource, ListGroupsFilter};
 use ottla_client::consumer::ConsumerGroupMetadata;
 use ottla_client::{ClientKind, ConsumerRecord, Producer, ProducerRecord, RecordHeader};
-use ottla_wire::common::inert::{line, shell_word};
+use ottla_wire::common::escape::{line, shell_word};
 use serde_json::json;
 
 use super::queue::{HEADERS, Queue, header, lacks_record, record_time};
@@ -32,14 +32,14 @@ const MAX_SEEN: usize = 1_000_000;
 /// The default maximum size of a dead-letter record.
 const MAX_LETTER_BYTES: &str = "67108864";
 /// The maximum number of individual warnings about dead letters that lack their record.
-const MAX_NAMED: usize = 10;
+const MAX_WARNINGS: usize = 10;
 
 /// Detects duplicate dead letters. A restarted task writes another one for each bad record since
 /// its last commit, which for an object store sink is its last file rotation.
 #[derive(Default)]
-struct Seen(HashSet<(i64, u64)>);
+struct Deduplicator(HashSet<(i64, u64)>);
 
-impl Seen {
+impl Deduplicator {
     fn is_repeat(&mut self, record: &ConsumerRecord) -> bool {
         let Some(offset) = header(record, "offset").and_then(|offset| offset.parse::<i64>().ok()) else { return false };
         if self.0.len() >= MAX_SEEN {
@@ -53,7 +53,7 @@ impl Seen {
 }
 
 /// Warns if the sink fails on bad records, because it then retries them itself.
-fn rereads(queue: &Queue, plan: &Plan) -> Option<String> {
+fn reread_warning(queue: &Queue, plan: &Plan) -> Option<String> {
     let connector = &queue.connector;
     (!queue.is_tolerant && !plan.is_empty())
         .then(|| format!("'{connector}' lacks errors.tolerance=all, so it reads a bad record again by itself, and would get it twice"))
@@ -92,7 +92,7 @@ struct Omitted {
 impl Omitted {
     fn add(&mut self, letter: &ConsumerRecord) {
         self.count += 1;
-        if self.commands.len() < MAX_NAMED {
+        if self.commands.len() < MAX_WARNINGS {
             let word = |name| shell_word(&header(letter, name).unwrap_or_default()).to_string();
             let [topic, partition, offset] = ["topic", "partition", "offset"].map(word);
             self.commands.push(format!("ottla consume {topic} --partition {partition} --offset {offset} --max-messages 1"));
@@ -108,16 +108,16 @@ impl Omitted {
 }
 
 /// The pending dead letters, validated and ready to resend.
-pub struct Resending {
+pub struct ResendJob {
     pub queue: Queue,
     plan: Plan,
     omitted: Omitted,
 }
 
-impl Resending {
-    pub async fn plan(mut queue: Queue) -> anyhow::Result<Resending> {
+impl ResendJob {
+    pub async fn plan(mut queue: Queue) -> anyhow::Result<ResendJob> {
         let (plan, omitted) = prepare(&mut queue, None).await?;
-        Ok(Resending { queue, plan, omitted })
+        Ok(ResendJob { queue, plan, omitted })
     }
 
     /// Returns the number of records for each topic.
@@ -132,7 +132,7 @@ impl Resending {
 
     pub fn warnings(&self) -> Vec<String> {
         let of_topics = self.plan.iter().flat_map(|(topic, target)| [target.duplicates(topic), target.upserts(topic)]);
-        of_topics.flatten().chain(rereads(&self.queue, &self.plan)).chain(self.omitted.warnings()).collect()
+        of_topics.flatten().chain(reread_warning(&self.queue, &self.plan)).chain(self.omitted.warnings()).collect()
     }
 
     /// The producer's transactional id must be the queue's group.
@@ -158,7 +158,7 @@ pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Cl
     let mut queue = Queue::open(session, options, client, connector).await?;
     let (mut plan, omitted) = prepare(&mut queue, to_topic).await?;
     omitted.warnings().for_each(|message| session.warn(message));
-    if let Some(message) = rereads(&queue, &plan) {
+    if let Some(message) = reread_warning(&queue, &plan) {
         if !options.has("allow-duplicates") {
             return Err(Failure::new(message).advise("if it has skipped these records, send them with --allow-duplicates").into());
         }
@@ -216,7 +216,7 @@ fn target_of(queue: &Queue, record: &ConsumerRecord, to_topic: Option<&str>) -> 
 }
 
 async fn count(queue: &mut Queue, to_topic: Option<&str>) -> anyhow::Result<(Plan, Omitted)> {
-    let (mut plan, mut omitted, mut seen) = (Plan::new(), Omitted::default(), Seen::default());
+    let (mut plan, mut omitted, mut seen) = (Plan::new(), Omitted::default(), Deduplicator::default());
     queue.rewind(true).await?;
     while let Some(records) = queue.next().await? {
         for record in records.iter().filter(|record| !seen.is_repeat(record)) {
@@ -268,7 +268,7 @@ async fn send(queue: &mut Queue, producer: &Producer, to_topic: Option<&str>, pl
     producer.init_transactions().await?;
     queue.rewind(true).await?;
     plan.values_mut().for_each(|target| target.count = 0);
-    let mut seen = Seen::default();
+    let mut seen = Deduplicator::default();
     while let Some(records) = queue.next().await? {
         if records.is_empty() {
             continue;
@@ -290,7 +290,7 @@ async fn write(
     records: &[ConsumerRecord],
     to_topic: Option<&str>,
     plan: &mut Plan,
-    seen: &mut Seen,
+    seen: &mut Deduplicator,
 ) -> anyhow::Result<()> {
     for record in records {
         if lacks_record(record) || seen.is_repeat(record) {

@@ -9,11 +9,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{Bytes, Config, ConnectError, Converter, Data, RecordHeader, Result, SchemaRef};
-use ottla_data::registry::{self, Options, Plan};
+use ottla_data::registry::{self, Options, ValueCodec};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{CodecOptions, Dependency, SchemaType, Strictness, limits};
 use ottla_serdes::internal::{
-    Cache, DISABLE_RULES, Frame, Framed, IdPlace, Notices, Part, Permit, Registry, RegistryConfig, ResolvedSchema, SchemaId, SchemaText,
+    Cache, DISABLE_RULES, Frame, Framed, IdLocation, Notices, Part, Permit, Registry, RegistryConfig, ResolvedSchema, SchemaId, SchemaText,
     Version, Writers, fetch_writer, is_registry_property, strategy_of_class, subject_name,
 };
 use ottla_serdes::{SchemaChoice, SerdesError, SubjectNameStrategy};
@@ -36,7 +36,7 @@ pub(super) fn new(schema_type: SchemaType, config: &Config, is_key: bool) -> Res
         options,
         registry: Registry::new(RegistryConfig::new(&properties).map_err(ConnectError::config)?, None),
         part,
-        place: if in_header { IdPlace::Header(part) } else { IdPlace::Prefix },
+        place: if in_header { IdLocation::Header(part) } else { IdLocation::Prefix },
         strategy: strategy_of_class(config.string(&format!("{}.subject.name.strategy", part.name()))).unwrap_or_default(),
         choice: match (config.boolean("auto.register.schemas"), config.boolean("use.latest.version")) {
             (true, _) => SchemaChoice::Register,
@@ -56,7 +56,7 @@ struct RegistryConverter {
     options: Options,
     registry: Registry,
     part: Part,
-    place: IdPlace,
+    place: IdLocation,
     strategy: SubjectNameStrategy,
     choice: SchemaChoice,
     normalize: bool,
@@ -66,7 +66,7 @@ struct RegistryConverter {
     /// schemas. With the latest version the text is omitted, and the name selects the Protobuf
     /// message.
     by_text: Cache<(String, Option<String>, String), Arc<Target>>,
-    writers: Writers<Arc<Writer>>,
+    writers: Writers<Arc<WriterSchema>>,
     notices: Notices,
     nulls: ReplacedNulls,
 }
@@ -74,10 +74,10 @@ struct RegistryConverter {
 /// The schema framing and conversion plan for serializing records.
 struct Target {
     frame: Frame,
-    plan: Box<dyn Plan>,
+    plan: Box<dyn ValueCodec>,
 }
 
-struct Writer {
+struct WriterSchema {
     schema: ResolvedSchema,
     /// One plan per Protobuf message type seen, or a single plan for other formats.
     plans: ottla_wire::internal::sync::Mutex<Plans>,
@@ -85,14 +85,14 @@ struct Writer {
     parsed: OnceLock<Option<Arc<dyn ottla_schema::Schema>>>,
 }
 
-impl Writer {
+impl WriterSchema {
     fn has_message(&self, path: &[i32]) -> bool {
         self.parsed.get_or_init(|| self.schema.parse().ok()).as_deref().is_some_and(|parsed| has_message(parsed, path))
     }
 }
 
 /// The plans of one schema, by the indexes of their messages.
-type Plans = Cache<Vec<i32>, Result<Arc<dyn Plan>>>;
+type Plans = Cache<Vec<i32>, Result<Arc<dyn ValueCodec>>>;
 
 fn of_registry(error: &SerdesError) -> ConnectError {
     if error.is_retriable() { ConnectError::retriable(error) } else { ConnectError::failed(error) }
@@ -165,7 +165,7 @@ impl RegistryConverter {
         Ok(Target { frame: permit.frame(&registered, self.place, &path).map_err(about)?, plan })
     }
 
-    fn plan(&self, parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32]) -> Result<Box<dyn Plan>> {
+    fn plan(&self, parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32]) -> Result<Box<dyn ValueCodec>> {
         match (parsed.schema_type(), self.schema_type) {
             // The records of a schema that this converter cannot map are good, so none may be skipped.
             (found, own) if found == own => registry::plan(parsed, dependencies, path, self.options).map_err(ConnectError::failed),
@@ -173,12 +173,12 @@ impl RegistryConverter {
         }
     }
 
-    async fn writer(&mut self, topic: &str, id: SchemaId) -> Result<Arc<Writer>> {
+    async fn writer(&mut self, topic: &str, id: SchemaId) -> Result<Arc<WriterSchema>> {
         let found = match self.writers.get(topic, id) {
             Some(found) => found.cloned(),
             None => {
                 let fetched = fetch_writer(&self.registry, topic, self.part, id, &self.notices).await;
-                let found = fetched.map(|schema| Arc::new(Writer { schema, plans: Default::default(), parsed: OnceLock::new() }));
+                let found = fetched.map(|schema| Arc::new(WriterSchema { schema, plans: Default::default(), parsed: OnceLock::new() }));
                 self.writers.put(topic, id, found.clone().map(|writer| (writer.clone(), writer.schema.size())));
                 found
             }
@@ -191,7 +191,7 @@ impl RegistryConverter {
         })
     }
 
-    fn reader(&self, writer: &Writer, path: &[i32]) -> Result<Arc<dyn Plan>> {
+    fn reader(&self, writer: &WriterSchema, path: &[i32]) -> Result<Arc<dyn ValueCodec>> {
         let mut plans = writer.plans.lock();
         if let Some(plan) = plans.get(path) {
             return plan.clone();

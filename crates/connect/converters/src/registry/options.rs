@@ -121,6 +121,6 @@ pub(super) fn read(config: &Config) -> Options {
         optional_for_nonrequired: is("use.optional.for.nonrequired", "true"),
         validates: is("json.fail.invalid.schema", "true"),
         numeric_decimals: is("decimal.format", "NUMERIC"),
-        refuses_leftovers: false,
+        rejects_trailing_bytes: false,
     }
 }

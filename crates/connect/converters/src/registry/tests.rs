@@ -21,7 +21,7 @@ fn registry_of(version: String) -> String {
 }
 
 #[tokio::test]
-async fn each_record_gets_the_latest_versions_message_of_its_own_name() {
+async fn latest_version_selects_the_protobuf_message_by_name() {
     let text = r#"syntax = "proto3"; message Paid { int64 id = 1; } message Refunded { int64 id = 1; }"#;
     let version = serde_json::json!({"subject": "t-value", "id": 1, "version": 1, "schemaType": "PROTOBUF", "schema": text});
     let url = registry_of(version.to_string());
@@ -60,7 +60,7 @@ async fn a_rule_fails_a_source_and_warns_a_sink_once_unless_rules_are_disabled()
 }
 
 #[tokio::test]
-async fn a_null_that_is_read_as_its_default_is_for_the_ledger() {
+async fn a_null_read_as_its_default_is_recorded_in_the_ledger() {
     let text = r#"{"type": "object", "properties": {"n": {"oneOf": [{"type": "null"}, {"type": "integer", "default": 7}]}}}"#;
     let url = registry_of(serde_json::json!({"id": 1, "version": 1, "schemaType": "JSON", "schema": text}).to_string());
     for (keeps_nulls, given, read, entries) in [("false", "null", Some(7), 1), ("false", "7", Some(7), 0), ("true", "null", None, 0)] {

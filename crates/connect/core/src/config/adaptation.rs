@@ -4,21 +4,21 @@
 use std::collections::BTreeMap;
 
 use ottla_client::ClientKind;
-use ottla_connect_api::internal::{PluginFacts, near_miss};
+use ottla_connect_api::internal::{PluginSpec, near_miss};
 use ottla_connect_api::{ConfigDef, ConfigKey, Properties};
 
 use super::clients::{is_only_for_workers, is_without_effect};
 use super::connector_keys::check_version;
 use super::java_classes::drop_reporting_classes;
-use super::layout::{parts, settings_below};
-use super::originals::{Entry, Fate, OLD_CLASSES, Successor, drivers, entries_of, old_defaults};
-use super::remark::{Remark, Weight};
-use super::worker::is_of_security;
+use super::layout::{parts, with_prefix_removed};
+use super::originals::{RuleKey, KeyPolicy, OLD_CLASSES, Successor, drivers, entries_of, old_defaults};
+use super::diagnostic::{Diagnostic, Severity};
+use super::worker::is_security_key;
 use crate::plugins::Plugins;
 
 pub(super) struct Adapted {
     pub(super) properties: Properties,
-    pub(super) remarks: Vec<Remark>,
+    pub(super) remarks: Vec<Diagnostic>,
     /// Maps each renamed key to the old name that the user wrote.
     pub(super) old_names: BTreeMap<String, String>,
     /// For each legacy key, the old defaults that it implies, as `KEY=VALUE`.
@@ -26,14 +26,14 @@ pub(super) struct Adapted {
 }
 
 impl Adapted {
-    pub(super) fn new(plugins: &Plugins, connector: &PluginFacts, given: &Properties) -> Adapted {
+    pub(super) fn new(plugins: &Plugins, connector: &PluginSpec, given: &Properties) -> Adapted {
         let mut this = Adapted::unchanged(given);
         for (shows_age, key, value) in old_defaults(connector.class, given) {
             this.defaults.entry(shows_age).or_default().push(format!("{key}={value}"));
             this.properties.insert(key, value);
         }
         let warnings = drop_reporting_classes(&mut this.properties);
-        this.remarks.extend(warnings.into_iter().map(|problem| Remark { weight: Weight::Warning, problem }));
+        this.remarks.extend(warnings.into_iter().map(|problem| Diagnostic { weight: Severity::Warning, problem }));
         this.drop_versions();
         this.adapt_plugin("", connector);
         for part in parts(plugins, given) {
@@ -49,7 +49,7 @@ impl Adapted {
     }
 
     /// Adapts only the keys below the prefix of one plugin.
-    pub(super) fn of_part(prefix: &str, plugin: &PluginFacts, given: &Properties) -> Adapted {
+    pub(super) fn of_part(prefix: &str, plugin: &PluginSpec, given: &Properties) -> Adapted {
         let mut this = Adapted::unchanged(given);
         this.adapt_plugin(prefix, plugin);
         this
@@ -60,11 +60,11 @@ impl Adapted {
         self.remarks.extend(others.map(|(key, _)| missed(&key, "ottla has only one version of each plugin")));
     }
 
-    fn note_old_class(&mut self, key: &str, plugin: &PluginFacts) {
+    fn note_old_class(&mut self, key: &str, plugin: &PluginSpec) {
         let class = self.properties.get(key).and_then(|class| class.trim().rsplit('.').next());
         if let Some(old) = OLD_CLASSES.into_iter().find(|old| class == Some(old)) {
             let message = format!("{key} has the old class {old}. Replace it with {key}={}{}.", plugin.class, self.also_set(key));
-            self.remarks.push(Remark::new(Weight::Warning, key, message));
+            self.remarks.push(Diagnostic::new(Severity::Warning, key, message));
         }
     }
 
@@ -74,21 +74,21 @@ impl Adapted {
     }
 
     /// The connector's own keys have no prefix.
-    fn adapt_plugin(&mut self, prefix: &str, plugin: &PluginFacts) {
+    fn adapt_plugin(&mut self, prefix: &str, plugin: &PluginSpec) {
         let entries = entries_of(plugin.class, prefix.is_empty());
         if entries.is_empty() {
             return;
         }
         // The order of the rules decides between two old names of one key.
         for entry in &entries {
-            let Fate::Renamed(successor) = entry.fate else { continue };
+            let KeyPolicy::Renamed(successor) = entry.policy else { continue };
             let old = format!("{prefix}{}", entry.name);
-            for rest in settings_below(&self.properties, &old).into_keys().filter(|rest| entry.is_prefix || rest.is_empty()) {
+            for rest in with_prefix_removed(&self.properties, &old).into_keys().filter(|rest| entry.is_prefix || rest.is_empty()) {
                 self.rename(&format!("{old}{rest}"), &format!("{prefix}{}{rest}", successor.name), successor);
             }
         }
         let definition = (plugin.config_def)();
-        for (name, value) in settings_below(&self.properties, prefix) {
+        for (name, value) in with_prefix_removed(&self.properties, prefix) {
             if let Some(entry) = entries.iter().find(|entry| entry.rest_of(&name).is_some()) {
                 let key = format!("{prefix}{name}");
                 let written = self.old_names.get(&key).unwrap_or(&key).clone();
@@ -99,63 +99,63 @@ impl Adapted {
 
     fn rename(&mut self, old: &str, new: &str, successor: Successor) {
         let Some(given) = self.properties.remove(old) else { return };
-        let is_overruled = self.properties.contains_key(new) && !successor.is_weaker;
+        let is_overruled = self.properties.contains_key(new) && !successor.old_key_wins;
         if is_overruled && let Some(settings) = self.defaults.get(old) {
             // The values of the old and the new key were merged.
             let message = format!("{old} is an old name. Replace it with {}.", settings.join(" and "));
-            return self.remarks.push(Remark::new(Weight::Warning, old, message));
+            return self.remarks.push(Diagnostic::new(Severity::Warning, old, message));
         }
         if is_overruled {
-            return self.remarks.push(Remark::idle(old, &format!("{new} has replaced it and is set")));
+            return self.remarks.push(Diagnostic::idle(old, &format!("{new} has replaced it and is set")));
         }
         let present = |item: &str| successor.values.iter().find(|(old, _)| old.eq_ignore_ascii_case(item.trim())).map(|(_, new)| *new);
         let value = given.split(',').map(|item| present(item).unwrap_or(item)).collect::<Vec<_>>().join(",");
         let advice = if value == given { format!("Rename it to {new}") } else { format!("Replace it with {new}={value}") };
         let message =
             format!("{old} is an old name. It is obeyed, although newer originals may ignore it. {advice}{}.", self.also_set(old));
-        self.remarks.push(Remark::new(Weight::Warning, old, message));
+        self.remarks.push(Diagnostic::new(Severity::Warning, old, message));
         self.old_names.insert(new.to_owned(), old.to_owned());
         self.properties.insert(new.to_owned(), value);
     }
 
-    fn apply(&mut self, entry: &Entry, definition: &ConfigDef, setting: &Setting<'_>) {
+    fn apply(&mut self, entry: &RuleKey, definition: &ConfigDef, setting: &Setting<'_>) {
         let key = &setting.written;
-        let remark = match entry.fate {
-            Fate::OldValue(new) if entry.lists(setting.value) => {
+        let remark = match entry.policy {
+            KeyPolicy::OldValue(new) if entry.lists(setting.value) => {
                 self.properties.insert(setting.key.clone(), new.to_owned());
                 let message = format!("{key} has an old value. Replace it with {key}={new}.");
-                return self.remarks.push(Remark::new(Weight::Warning, key, message));
+                return self.remarks.push(Diagnostic::new(Severity::Warning, key, message));
             }
-            Fate::Nearest(new, difference) if entry.lists(setting.value) => {
+            KeyPolicy::Fallback(new, difference) if entry.lists(setting.value) => {
                 self.properties.insert(setting.key.clone(), new.to_owned());
                 let message = format!("{key}={} is not supported: {difference}. Replace it with {key}={new}.", setting.value.trim());
-                return self.remarks.push(Remark::new(Weight::RefusesNew, key, message));
+                return self.remarks.push(Diagnostic::new(Severity::RejectNew, key, message));
             }
-            Fate::Url if drivers::is_foreign_url(setting.value) => {
+            KeyPolicy::Url if drivers::is_unsupported_url(setting.value) => {
                 let advice = "ottla has drivers only for PostgreSQL, MySQL, MariaDB and SQLite. Run it in Java with connector.runtime=java";
                 return self.remarks.push(lacking(key, advice));
             }
-            Fate::Outdated(advice) => {
+            KeyPolicy::Outdated(advice) => {
                 let message = format!("{key} is obeyed, although newer originals ignore it. {advice}.");
-                return self.remarks.push(Remark::new(Weight::Warning, key, message));
+                return self.remarks.push(Diagnostic::new(Severity::Warning, key, message));
             }
-            Fate::Renamed(_) | Fate::OldValue(_) | Fate::Nearest(..) | Fate::Url => return,
+            KeyPolicy::Renamed(_) | KeyPolicy::OldValue(_) | KeyPolicy::Fallback(..) | KeyPolicy::Url => return,
             // If the plugin gains support for a key, the rules need no update.
             _ if setting.is_accepted_by(definition) => return,
             _ if entry.is_prefix && setting.defined_in(definition).is_some() => return,
-            Fate::Lacking(_) if definition.has(setting.name) => return,
-            Fate::OfClient(_) | Fate::OfConnection => match setting.remark_as_property(entry) {
+            KeyPolicy::Unsupported(_) if definition.has(setting.name) => return,
+            KeyPolicy::ClientPrefix(_) | KeyPolicy::ConnectionPrefix => match setting.remark_as_property(entry) {
                 None => return,
                 remark => remark,
             },
-            Fate::OfDriver | Fate::OfDebeziumsDriver => match setting.remark_as_parameter(entry, definition) {
+            KeyPolicy::DriverPrefix | KeyPolicy::DebeziumDriverPrefix => match setting.remark_as_parameter(entry, definition) {
                 None => return,
                 remark => remark,
             },
             _ if entry.lists(setting.value) || setting.value.trim().is_empty() => None,
-            Fate::Idle(reason) => Some(Remark::idle(key, reason)),
-            Fate::Missed(result) => Some(missed(key, result)),
-            Fate::Lacking(advice) => Some(lacking(key, advice)),
+            KeyPolicy::NoEffect(reason) => Some(Diagnostic::idle(key, reason)),
+            KeyPolicy::Ignored(result) => Some(missed(key, result)),
+            KeyPolicy::Unsupported(advice) => Some(lacking(key, advice)),
         };
         self.properties.remove(&setting.key);
         if self.old_names.remove(&setting.key).is_some() {
@@ -166,12 +166,12 @@ impl Adapted {
     }
 }
 
-fn missed(key: &str, result: &str) -> Remark {
-    Remark::new(Weight::RefusesNew, key, format!("{key} is not supported: {result}. Remove it."))
+fn missed(key: &str, result: &str) -> Diagnostic {
+    Diagnostic::new(Severity::RejectNew, key, format!("{key} is not supported: {result}. Remove it."))
 }
 
-fn lacking(key: &str, advice: &str) -> Remark {
-    Remark::new(Weight::RefusesAll, key, format!("{key} is not supported: {advice}."))
+fn lacking(key: &str, advice: &str) -> Diagnostic {
+    Diagnostic::new(Severity::RejectAll, key, format!("{key} is not supported: {advice}."))
 }
 
 struct Setting<'a> {
@@ -194,37 +194,37 @@ impl Setting<'_> {
     }
 
     /// Diagnoses a JDBC driver parameter, unless the plugin or the unknown-key check handles it.
-    fn remark_as_parameter(&self, entry: &Entry, definition: &ConfigDef) -> Option<Remark> {
+    fn remark_as_parameter(&self, entry: &RuleKey, definition: &ConfigDef) -> Option<Diagnostic> {
         let parameter = entry.rest_of(self.name).filter(|_| !self.value.trim().is_empty())?;
-        let has_driver = matches!(entry.fate, Fate::OfDriver);
-        if has_driver && drivers::TAKEN.split_whitespace().any(|taken| taken.eq_ignore_ascii_case(parameter)) {
+        let has_driver = matches!(entry.policy, KeyPolicy::DriverPrefix);
+        if has_driver && drivers::SUPPORTED.split_whitespace().any(|taken| taken.eq_ignore_ascii_case(parameter)) {
             return None;
         }
-        let weighty = drivers::weighty(parameter, has_driver).filter(|weighty| !weighty.lists(self.value));
-        if let Some(Entry { fate: Fate::Lacking(advice), .. }) = weighty {
+        let weighty = drivers::significant_rule(parameter, has_driver).filter(|weighty| !weighty.lists(self.value));
+        if let Some(RuleKey { policy: KeyPolicy::Unsupported(advice), .. }) = weighty {
             return Some(lacking(&self.written, advice));
         }
         let defined = definition.keys().iter().filter_map(|key| key.facts().name.strip_prefix(entry.name));
-        has_driver.then(|| match near_miss(parameter, drivers::TAKEN.split_whitespace().chain(defined)) {
-            Some(meant) => Remark::near_miss(&self.written, &format!("{}{meant}", entry.name)),
-            None => Remark::idle(&self.written, "ottla's drivers do without that parameter"),
+        has_driver.then(|| match near_miss(parameter, drivers::SUPPORTED.split_whitespace().chain(defined)) {
+            Some(meant) => Diagnostic::near_miss(&self.written, &format!("{}{meant}", entry.name)),
+            None => Diagnostic::idle(&self.written, "ottla's drivers do without that parameter"),
         })
     }
 
     /// Diagnoses a pass-through property that the Kafka client does not support.
-    fn remark_as_property(&self, entry: &Entry) -> Option<Remark> {
+    fn remark_as_property(&self, entry: &RuleKey) -> Option<Diagnostic> {
         // The validation rejects these.
         let property = entry.rest_of(self.name).filter(|property| !is_only_for_workers(property))?;
-        let is_of_connection = |property: &str| property == "bootstrap.servers" || is_of_security(property);
-        let (kind, reason) = match entry.fate {
-            Fate::OfClient(kind) if is_without_effect(kind, property, self.value) => (kind, "the client does not use that property"),
-            Fate::OfConnection if !is_of_connection(property) => (ClientKind::Admin, "its prefix takes only the address and the login"),
+        let is_of_connection = |property: &str| property == "bootstrap.servers" || is_security_key(property);
+        let (kind, reason) = match entry.policy {
+            KeyPolicy::ClientPrefix(kind) if is_without_effect(kind, property, self.value) => (kind, "the client does not use that property"),
+            KeyPolicy::ConnectionPrefix if !is_of_connection(property) => (ClientKind::Admin, "its prefix takes only the address and the login"),
             _ => return None,
         };
         let known = ottla_client::internal::properties(kind);
         Some(match near_miss(property, known.iter().map(|(name, _)| *name)).filter(|meant| *meant != property) {
-            Some(meant) => Remark::near_miss(&self.written, &format!("{}{meant}", entry.name)),
-            None => Remark::idle(&self.written, reason),
+            Some(meant) => Diagnostic::near_miss(&self.written, &format!("{}{meant}", entry.name)),
+            None => Diagnostic::idle(&self.written, reason),
         })
     }
 }

@@ -9,7 +9,7 @@
 use ottla_client::{ClientConfig, ClientKind, ConfigError};
 use ottla_connect_api::{ConfigProblem, ConnectError, Properties, Result};
 
-use super::worker::{WorkerConfig, is_of_security};
+use super::worker::{WorkerConfig, is_security_key};
 use crate::storage::LogClients;
 
 const KINDS: [ClientKind; 3] = [ClientKind::Producer, ClientKind::Consumer, ClientKind::Admin];
@@ -89,7 +89,7 @@ impl Clients<'_> {
             properties.remove("group.id");
             if properties.get("bootstrap.servers") != producer.get("bootstrap.servers") {
                 properties = producer.clone();
-                properties.retain(|key, _| key == "bootstrap.servers" || key == "client.id" || is_of_security(key));
+                properties.retain(|key, _| key == "bootstrap.servers" || key == "client.id" || is_security_key(key));
             }
             Result::<_>::Ok(properties)
         };
@@ -117,8 +117,8 @@ impl Clients<'_> {
         given.extend(overrides);
         let mut properties = self.worker.client_properties(kind);
         if kind != ClientKind::Admin {
-            let inherits = !self.worker.like_kafka() && !given.keys().any(|key| key == "bootstrap.servers" || is_of_security(key));
-            properties.retain(|key, _| key == "bootstrap.servers" || (inherits && is_of_security(key)));
+            let inherits = !self.worker.like_kafka() && !given.keys().any(|key| key == "bootstrap.servers" || is_security_key(key));
+            properties.retain(|key, _| key == "bootstrap.servers" || (inherits && is_security_key(key)));
         }
         properties.insert("client.id".to_owned(), client_id.to_owned());
         properties.extend(self.defaults(kind, &given).into_iter().map(|(key, value)| (key.to_owned(), value)));

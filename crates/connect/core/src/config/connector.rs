@@ -4,16 +4,16 @@
 
 use std::sync::Arc;
 
-use ottla_connect_api::internal::{Factory, PluginFacts};
+use ottla_connect_api::internal::{Factory, PluginSpec};
 use ottla_connect_api::{Config, ConfigDef, ConnectError, Converter, HeaderConverter, Predicate, Properties, Result, Transformation};
 
 use super::adaptation::Adapted;
 use super::clients::Clients;
-use super::connector_keys::{self, OF_TRANSFORMS};
-use super::layout::{CONVERTERS, Part, items};
-use super::references::{Redactor, Resolved};
+use super::connector_keys::{self, TRANSFORM_KEYS};
+use super::layout::{CONVERTERS, SubPlugin, items};
+use super::references::{Redactor, ResolvedConfig};
 use super::topic_creation::TopicCreation;
-use super::unknown_keys::{Owner, is_leftover};
+use super::unknown_keys::{KeyOwner, is_leftover};
 use super::worker::WorkerConfig;
 use crate::plugins::{PluginType, Plugins};
 
@@ -29,14 +29,14 @@ pub type Transform = (Stage<dyn Transformation>, Option<(Stage<dyn Predicate>, b
 pub struct ConnectorConfig {
     pub worker: Arc<WorkerConfig>,
     plugins: Arc<Plugins>,
-    pub plugin: PluginFacts,
+    pub plugin: PluginSpec,
     /// The values of the keys that every source or every sink has.
     pub values: Config,
     pub redactor: Redactor,
 }
 
 impl ConnectorConfig {
-    pub fn new(worker: &Arc<WorkerConfig>, plugins: &Arc<Plugins>, resolved: &Resolved) -> Result<ConnectorConfig> {
+    pub fn new(worker: &Arc<WorkerConfig>, plugins: &Arc<Plugins>, resolved: &ResolvedConfig) -> Result<ConnectorConfig> {
         let plugin = connector(plugins, &resolved.properties)?.clone();
         let adapted = Adapted::new(plugins, &plugin, &resolved.properties);
         let values = connector_keys::definition(PluginType::of(&plugin)).parse(&adapted.properties)?;
@@ -46,7 +46,7 @@ impl ConnectorConfig {
     /// Makes the worker's converters once, so that a mistake in them stops the worker at its start.
     pub fn check_worker(worker: &WorkerConfig, plugins: &Plugins) -> Result<()> {
         for (key, ty) in CONVERTERS {
-            let part = Part::converter(plugins, key, ty, worker.values().string(key));
+            let part = SubPlugin::converter(plugins, key, ty, worker.values().string(key));
             make(&part, worker.values().originals()).map_err(|error| error.context(key))?;
             for warning in warnings_of_converter(plugins, &part, worker.values().originals()) {
                 tracing::warn!("{warning}");
@@ -90,7 +90,7 @@ impl ConnectorConfig {
     /// A connector that names a converter gets none of the worker's settings for it, as in Java.
     fn any_converter(&self, key: &str, ty: PluginType) -> Result<(&'static str, Instance)> {
         let values = if self.values.is_set(key) { &self.values } else { self.worker.values() };
-        make(&Part::converter(&self.plugins, key, ty, values.string(key)), values.originals()).map_err(|error| error.context(key))
+        make(&SubPlugin::converter(&self.plugins, key, ty, values.string(key)), values.originals()).map_err(|error| error.context(key))
     }
 
     /// Returns the class of each converter, whether the connector or the worker names it.
@@ -120,11 +120,11 @@ impl ConnectorConfig {
         let config = self.values.originals();
         let mut transforms = Vec::new();
         for alias in items(config, "transforms") {
-            let part = Part::aliased(&self.plugins, config, PluginType::Transformation, alias);
+            let part = SubPlugin::aliased(&self.plugins, config, PluginType::Transformation, alias);
             let (class, Instance::Transformation(plugin)) = make(&part, config)? else { unreachable!("a plugin is found by its type") };
-            let common = ConfigDef::new(OF_TRANSFORMS).parse(&part.settings(config))?;
+            let common = ConfigDef::new(TRANSFORM_KEYS).parse(&part.settings(config))?;
             let predicate = match common.optional("predicate") {
-                Some(alias) => match make(&Part::aliased(&self.plugins, config, PluginType::Predicate, alias), config)? {
+                Some(alias) => match make(&SubPlugin::aliased(&self.plugins, config, PluginType::Predicate, alias), config)? {
                     (class, Instance::Predicate(plugin)) => Some((Stage { class, plugin }, !common.boolean("negate"))),
                     _ => unreachable!("a plugin is found by its type"),
                 },
@@ -138,17 +138,17 @@ impl ConnectorConfig {
 
 /// Returns a warning for each worker setting that its converter ignores. These are not fatal,
 /// because connectors may use other converters.
-pub(super) fn warnings_of_converter(plugins: &Plugins, part: &Part<'_>, properties: &Properties) -> Vec<String> {
+pub(super) fn warnings_of_converter(plugins: &Plugins, part: &SubPlugin<'_>, properties: &Properties) -> Vec<String> {
     let Ok(plugin) = &part.plugin else { return Vec::new() };
     let Adapted { properties, mut remarks, .. } = Adapted::of_part(&part.prefix, plugin, properties);
     let definition = (plugin.config_def)();
-    let owner = Owner { config: &properties, prefix: &part.prefix, class: plugin.class, definition: &definition };
+    let owner = KeyOwner { config: &properties, prefix: &part.prefix, class: plugin.class, definition: &definition };
     let unknown = part.settings(&properties).into_keys().filter(|name| !definition.has(name) && !is_leftover(plugins, name));
-    remarks.extend(unknown.map(|name| owner.remark_on(&name)));
+    remarks.extend(unknown.map(|name| owner.diagnose(&name)));
     remarks.into_iter().map(|remark| remark.problem.message).collect()
 }
 
-pub(super) fn connector<'a>(plugins: &'a Plugins, config: &Properties) -> Result<&'a PluginFacts> {
+pub(super) fn connector<'a>(plugins: &'a Plugins, config: &Properties) -> Result<&'a PluginSpec> {
     plugins.connector(config.get("connector.class").ok_or_else(|| ConnectError::config("Connector config contains no connector type"))?)
 }
 
@@ -159,7 +159,7 @@ pub(super) enum Instance {
     Predicate(Box<dyn Predicate>),
 }
 
-pub(super) fn make(part: &Part<'_>, config: &Properties) -> Result<(&'static str, Instance)> {
+pub(super) fn make(part: &SubPlugin<'_>, config: &Properties) -> Result<(&'static str, Instance)> {
     let plugin = part.plugin.clone()?;
     let config = (plugin.config_def)().parse(&part.settings(config))?;
     let instance = match plugin.factory {

@@ -12,7 +12,7 @@ use crate::plugins::{PLUGIN_VERSION, PluginType};
 
 /// A key's UI layout: group, order in the group, width and display name.
 #[derive(Clone, Copy)]
-pub(super) struct Place(pub(super) &'static str, pub(super) i32, pub(super) &'static str, pub(super) &'static str);
+pub(super) struct UiLayout(pub(super) &'static str, pub(super) i32, pub(super) &'static str, pub(super) &'static str);
 
 /// With the value `java`, a new connector runs in Java although this program has its classes.
 pub const RUNTIME: &str = "connector.runtime";
@@ -29,90 +29,90 @@ pub(super) const fn version(name: &'static str) -> ConfigKey {
 }
 
 #[rustfmt::skip]
-const COMMON: &[(ConfigKey, Place)] = &[
+const COMMON: &[(ConfigKey, UiLayout)] = &[
     (key("name", Text, "The connector's name, which is unique in the cluster.").required().check(check_name),
-        Place("Common", 1, "MEDIUM", "Connector name")),
+        UiLayout("Common", 1, "MEDIUM", "Connector name")),
     (key("connector.class", Text, "The connector's class, with or without its package.").required(),
-        Place("Common", 2, "LONG", "Connector class")),
+        UiLayout("Common", 2, "LONG", "Connector class")),
     (version("connector.plugin.version"),
-        Place("Common", 3, "MEDIUM", "Connector version")),
+        UiLayout("Common", 3, "MEDIUM", "Connector version")),
     (key("tasks.max", Int, "The largest number of tasks.").default("1").between(1, 10_000).importance(High),
-        Place("Common", 4, "SHORT", "Tasks max")),
+        UiLayout("Common", 4, "SHORT", "Tasks max")),
     (key("tasks.max.enforce", Boolean, "Whether a connector fails if it asks for more tasks.").default("true").importance(Low),
-        Place("Common", 5, "SHORT", "Enforce tasks max")),
+        UiLayout("Common", 5, "SHORT", "Enforce tasks max")),
     (key("key.converter", Class, "The converter of keys, in place of the worker's.").importance(Low),
-        Place("Common", 6, "SHORT", "Key converter class")),
+        UiLayout("Common", 6, "SHORT", "Key converter class")),
     (version("key.converter.plugin.version").importance(Low),
-        Place("Common", 7, "SHORT", "Key converter version")),
+        UiLayout("Common", 7, "SHORT", "Key converter version")),
     (key("value.converter", Class, "The converter of values, in place of the worker's.").importance(Low),
-        Place("Common", 8, "SHORT", "Value converter class")),
+        UiLayout("Common", 8, "SHORT", "Value converter class")),
     (version("value.converter.plugin.version").importance(Low),
-        Place("Common", 9, "SHORT", "Value converter version")),
+        UiLayout("Common", 9, "SHORT", "Value converter version")),
     (key("header.converter", Class, "The converter of headers, in place of the worker's.").importance(Low),
-        Place("Common", 10, "SHORT", "Header converter class")),
+        UiLayout("Common", 10, "SHORT", "Header converter class")),
     (version("header.converter.plugin.version").importance(Low),
-        Place("Common", 11, "SHORT", "Header converter version")),
+        UiLayout("Common", 11, "SHORT", "Header converter version")),
     (key("transforms", List, "The aliases of the transforms, in the order in which they apply.").default("").importance(Low),
-        Place("Transforms", 12, "LONG", "Transforms")),
+        UiLayout("Transforms", 12, "LONG", "Transforms")),
     (key("predicates", List, "The aliases of the predicates that transforms use.").default("").importance(Low),
-        Place("Predicates", 13, "LONG", "Predicates")),
+        UiLayout("Predicates", 13, "LONG", "Predicates")),
     (key("config.action.reload", Text, "What happens when a secret expires. Those of the built-in providers never do.")
         .default("restart").one_of(&["none", "restart"]).importance(Low),
-        Place("Common", 14, "MEDIUM", "Reload Action")),
+        UiLayout("Common", 14, "MEDIUM", "Reload Action")),
     (key("errors.retry.timeout", Long, "How many milliseconds a task tries a converter or transform again. -1 is forever.").default("0"),
-        Place(ERRORS, 1, "MEDIUM", "Retry Timeout for Errors")),
+        UiLayout(ERRORS, 1, "MEDIUM", "Retry Timeout for Errors")),
     (key("errors.retry.delay.max.ms", Long, "The longest pause between two such calls.").default("60000").at_least(0),
-        Place(ERRORS, 2, "MEDIUM", "Maximum Delay Between Retries for Errors")),
+        UiLayout(ERRORS, 2, "MEDIUM", "Maximum Delay Between Retries for Errors")),
     (key("errors.tolerance", Text, "Whether a bad record fails the task (none) or is skipped (all).").default("none").one_of(&["none", "all"]),
-        Place(ERRORS, 3, "SHORT", "Error Tolerance")),
+        UiLayout(ERRORS, 3, "SHORT", "Error Tolerance")),
     (key("errors.log.enable", Boolean, "Whether the log has a line for each bad record.").default("false"),
-        Place(ERRORS, 4, "SHORT", "Log Errors")),
+        UiLayout(ERRORS, 4, "SHORT", "Log Errors")),
     (key("errors.log.include.messages", Boolean, "Whether that line has a source's record, or where a sink's record is.").default("false"),
-        Place(ERRORS, 5, "SHORT", "Log Error Details")),
+        UiLayout(ERRORS, 5, "SHORT", "Log Error Details")),
     (key("errors.restart.enable", Boolean, "Whether a failed connector or task restarts by itself. The default is the worker's."),
-        Place(ERRORS, 9, "SHORT", "Restart After Failures")),
+        UiLayout(ERRORS, 9, "SHORT", "Restart After Failures")),
     (key("errors.restart.delay.max.ms", Long, "The longest pause before a restart. The default is the worker's."),
-        Place(ERRORS, 10, "MEDIUM", "Maximum Delay Before a Restart")),
+        UiLayout(ERRORS, 10, "MEDIUM", "Maximum Delay Before a Restart")),
 ];
 
 #[rustfmt::skip]
-const SINK: &[(ConfigKey, Place)] = &[
+const SINK: &[(ConfigKey, UiLayout)] = &[
     (key("topics", List, "The topics to read.").default("").importance(High),
-        Place("Common", 4, "LONG", "Topics")),
+        UiLayout("Common", 4, "LONG", "Topics")),
     (key("topics.regex", Text, "A regular expression for the whole names of the topics to read.").default("").check(check_regex).importance(High),
-        Place("Common", 4, "LONG", "Topics regex")),
+        UiLayout("Common", 4, "LONG", "Topics regex")),
     (key("errors.deadletterqueue.topic.name", Text, "The topic that gets bad records.").default("").check(check_optional_topic),
-        Place(ERRORS, 6, "MEDIUM", "Dead Letter Queue Topic Name")),
+        UiLayout(ERRORS, 6, "MEDIUM", "Dead Letter Queue Topic Name")),
     (key("errors.deadletterqueue.topic.replication.factor", Short, "Its replicas, if it is new and there are so many brokers.").default("3"),
-        Place(ERRORS, 7, "MEDIUM", "Dead Letter Queue Topic Replication Factor")),
+        UiLayout(ERRORS, 7, "MEDIUM", "Dead Letter Queue Topic Replication Factor")),
     (key("errors.deadletterqueue.context.headers.enable", Boolean, "Whether its records get headers with their origin and the error.")
         .default("false"),
-        Place(ERRORS, 8, "MEDIUM", "Enable Error Context Headers")),
+        UiLayout(ERRORS, 8, "MEDIUM", "Enable Error Context Headers")),
 ];
 
 #[rustfmt::skip]
-const SOURCE: &[(ConfigKey, Place)] = &[
+const SOURCE: &[(ConfigKey, UiLayout)] = &[
     (key("topic.creation.groups", List, "The aliases of the groups of settings for new topics.").default("").importance(Low),
-        Place("Topic Creation", 1, "LONG", "Topic Creation Groups")),
+        UiLayout("Topic Creation", 1, "LONG", "Topic Creation Groups")),
     (key("exactly.once.support", Text, "Whether the config is refused unless each record is written exactly once (required).")
         .default("requested").one_of(&["requested", "required"]),
-        Place(EXACTLY_ONCE, 2, "SHORT", "Exactly once support")),
+        UiLayout(EXACTLY_ONCE, 2, "SHORT", "Exactly once support")),
     (key("transaction.boundary", Text, "When a transaction ends: after each poll, at an interval, or when the connector says.")
         .default("poll").one_of(&["poll", "interval", "connector"]),
-        Place(EXACTLY_ONCE, 3, "SHORT", "Transaction Boundary")),
+        UiLayout(EXACTLY_ONCE, 3, "SHORT", "Transaction Boundary")),
     (key("transaction.boundary.interval.ms", Long, "That interval. The default is the worker's offset.flush.interval.ms.").importance(Low),
-        Place(EXACTLY_ONCE, 4, "SHORT", "Transaction boundary interval")),
+        UiLayout(EXACTLY_ONCE, 4, "SHORT", "Transaction boundary interval")),
     (key("offsets.storage.topic", Text, "A topic of the connector's own for its offsets.").check(topic_name::validate).importance(Low),
-        Place("offsets.topic", 1, "LONG", "Offsets topic")),
+        UiLayout("offsets.topic", 1, "LONG", "Offsets topic")),
 ];
 
 /// The keys that each transform has besides its own.
-pub(super) const OF_TRANSFORMS: &[ConfigKey] = &[
+pub(super) const TRANSFORM_KEYS: &[ConfigKey] = &[
     key("predicate", Text, "The alias of the predicate that decides whether the transform applies."),
     key("negate", Boolean, "Whether the transform applies where the predicate does not hold.").default("false"),
 ];
 
-pub(super) fn keys(ty: PluginType) -> impl Iterator<Item = &'static (ConfigKey, Place)> {
+pub(super) fn keys(ty: PluginType) -> impl Iterator<Item = &'static (ConfigKey, UiLayout)> {
     COMMON.iter().chain(if ty == PluginType::Sink { SINK } else { SOURCE })
 }
 

@@ -5,20 +5,20 @@
 use std::collections::BTreeMap;
 
 use indexmap::{IndexMap, IndexSet};
-use ottla_connect_api::internal::{KeyFacts, PluginFacts};
+use ottla_connect_api::internal::{KeySpec, PluginSpec};
 use ottla_connect_api::{ConfigProblem, ConfigType, Importance, Properties};
 use ottla_connect_rest::secrets::HIDDEN;
 use ottla_wire::internal::config_def::Validator;
 use serde_json::{Value, json};
 
-use super::connector_keys::{self, Place};
+use super::connector_keys::{self, UiLayout};
 use super::references::Redactor;
 use crate::plugins::PluginType;
 
 #[derive(Default)]
-pub(super) struct Info {
+pub(super) struct KeyInfo {
     /// `None` for a key that has no definition.
-    key: Option<KeyFacts>,
+    key: Option<KeySpec>,
     place: Option<(String, i32, &'static str, String)>,
     pub(super) default: Option<String>,
     pub(super) recommended: Vec<&'static str>,
@@ -27,15 +27,15 @@ pub(super) struct Info {
     warnings: Vec<String>,
 }
 
-impl Info {
-    pub(super) fn of(key: &KeyFacts) -> Info {
+impl KeyInfo {
+    pub(super) fn of(key: &KeySpec) -> KeyInfo {
         let recommended = if let Validator::OneOf(words) = key.validator { words.to_vec() } else { Vec::new() };
         let default = key.default.map(|text| if key.ty == ConfigType::Password { HIDDEN } else { text }.to_owned());
-        Info { key: Some(key.clone()), default, recommended, ..Info::default() }
+        KeyInfo { key: Some(key.clone()), default, recommended, ..KeyInfo::default() }
     }
 
-    pub(super) fn placed(self, group: &str, order: i32, width: &'static str, label: &str) -> Info {
-        Info { place: Some((group.to_owned(), order, width, label.to_owned())), ..self }
+    pub(super) fn placed(self, group: &str, order: i32, width: &'static str, label: &str) -> KeyInfo {
+        KeyInfo { place: Some((group.to_owned(), order, width, label.to_owned())), ..self }
     }
 
     fn definition(&self, name: &str) -> Value {
@@ -64,22 +64,22 @@ impl Info {
 
 pub struct ConfigInfos {
     class: String,
-    pub(super) infos: IndexMap<String, Info>,
+    pub(super) infos: IndexMap<String, KeyInfo>,
     /// Maps each renamed key to the old name that the user wrote.
     pub(super) old_names: BTreeMap<String, String>,
 }
 
 impl ConfigInfos {
     /// Begins with a plugin's keys and, for a connector, those that the worker reads.
-    pub(super) fn new(class: &str, plugin: &PluginFacts) -> ConfigInfos {
+    pub(super) fn new(class: &str, plugin: &PluginSpec) -> ConfigInfos {
         let mut infos = IndexMap::new();
         let ty = PluginType::of(plugin);
-        for (key, Place(group, order, width, label)) in connector_keys::keys(ty).filter(|_| ty.is_connector()) {
-            let info = Info { recommended: Vec::new(), ..Info::of(key.facts()) };
+        for (key, UiLayout(group, order, width, label)) in connector_keys::keys(ty).filter(|_| ty.is_connector()) {
+            let info = KeyInfo { recommended: Vec::new(), ..KeyInfo::of(key.facts()) };
             infos.insert(key.facts().name.to_owned(), info.placed(group, *order, width, label));
         }
         for key in (plugin.config_def)().keys() {
-            infos.entry(key.facts().name.to_owned()).or_insert_with(|| Info::of(key.facts()));
+            infos.entry(key.facts().name.to_owned()).or_insert_with(|| KeyInfo::of(key.facts()));
         }
         ConfigInfos { class: class.to_owned(), infos, old_names: BTreeMap::new() }
     }
@@ -134,7 +134,7 @@ impl ConfigInfos {
     /// Differs: Java has no `warnings`. A key without any lacks the field.
     pub fn to_json(&self) -> Value {
         let groups: IndexSet<&str> = self.infos.values().filter_map(|info| Some(info.place.as_ref()?.0.as_str())).collect();
-        let config = |(name, info): (&String, &Info)| {
+        let config = |(name, info): (&String, &KeyInfo)| {
             let mut value =
                 json!({"name": name, "value": info.value, "recommended_values": info.recommended, "errors": info.errors, "visible": true});
             if !info.warnings.is_empty() {
@@ -151,6 +151,6 @@ impl ConfigInfos {
     }
 }
 
-pub fn describe(plugin: &PluginFacts) -> Value {
+pub fn describe(plugin: &PluginSpec) -> Value {
     ConfigInfos::new(plugin.class, plugin).infos.iter().map(|(name, info)| info.definition(name)).collect()
 }

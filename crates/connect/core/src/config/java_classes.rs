@@ -7,7 +7,7 @@ use ottla_connect_api::{ConfigProblem, Properties};
 const LISTS: [&str; 2] = ["interceptor.classes", "rest.extension.classes"];
 
 /// Class name prefixes of monitoring-only interceptors and REST extensions.
-const REPORTING: [&str; 9] = [
+const MONITORING_CLASSES: [&str; 9] = [
     "io.confluent.monitoring.clients.interceptor.",
     "io.confluent.connect.replicator.monitoring.",
     "io.opentelemetry.instrumentation.kafkaclients.",
@@ -20,11 +20,11 @@ const REPORTING: [&str; 9] = [
 ];
 
 /// Third-party config providers, each with its Kafka equivalent.
-const TWINS: [(&str, &str); 1] =
+const EQUIVALENTS: [(&str, &str); 1] =
     [("io.strimzi.kafka.EnvVarConfigProvider", "org.apache.kafka.common.config.provider.EnvVarConfigProvider")];
 
 /// Class name prefixes of unsupported config providers that are often configured but unused.
-const LACKING_PROVIDERS: [&str; 3] =
+const UNSUPPORTED_PROVIDERS: [&str; 3] =
     ["io.strimzi.kafka.Kubernetes", "io.confluent.kafka.security.config.provider.", "io.confluent.connect.secretregistry."];
 
 /// Removes the monitoring-only classes, and returns a warning for each.
@@ -35,7 +35,7 @@ pub fn drop_reporting_classes(properties: &mut Properties) -> Vec<ConfigProblem>
             return true;
         }
         let classes = value.split(',').map(str::trim);
-        let (dropped, kept): (Vec<_>, Vec<_>) = classes.partition(|class| REPORTING.iter().any(|beginning| class.starts_with(beginning)));
+        let (dropped, kept): (Vec<_>, Vec<_>) = classes.partition(|class| MONITORING_CLASSES.iter().any(|beginning| class.starts_with(beginning)));
         let warning = |class: &&str| format!("{class} does not run, because it is a Java class that only reports. Take it out of {key}.");
         warnings.extend(dropped.iter().map(|class| ConfigProblem::new(key, warning(class))));
         let is_emptied = kept.is_empty();
@@ -54,12 +54,12 @@ pub(super) fn adapt_providers(properties: &mut Properties) -> Vec<String> {
     for name in names {
         let key = format!("{LIST}.{name}.class");
         let class = properties.get(&key).map_or("", |class| class.trim()).to_owned();
-        if let Some((_, twin)) = TWINS.iter().find(|(original, _)| *original == class) {
+        if let Some((_, twin)) = EQUIVALENTS.iter().find(|(original, _)| *original == class) {
             properties.insert(key, (*twin).to_owned());
         }
         let reference = format!("${{{name}:");
         let is_needed = properties.values().any(|value| value.contains(&reference));
-        match !is_needed && LACKING_PROVIDERS.iter().any(|beginning| class.starts_with(beginning)) {
+        match !is_needed && UNSUPPORTED_PROVIDERS.iter().any(|beginning| class.starts_with(beginning)) {
             true => lacking.push(name),
             false => kept.push(name),
         }

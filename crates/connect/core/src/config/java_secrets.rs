@@ -6,7 +6,7 @@ use ottla_connect_api::{Properties, Result};
 use ottla_connect_rest::secrets::{HIDDEN, is_reference};
 use ottla_connect_rest::stored_secrets::is_harmless;
 
-use super::references::{DISTINCT_LENGTH, Redactor, Resolved};
+use super::references::{DISTINCT_LENGTH, Redactor, ResolvedConfig};
 use super::secrets::{hide_secrets, restore_hidden};
 use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
@@ -39,9 +39,9 @@ impl JavaSecrets<'_> {
 
     /// Returns a redactor that removes the config's secrets from Java's messages.
     pub async fn redactor(&self, worker: &WorkerConfig, config: &Properties) -> Result<Redactor> {
-        let resolved = Resolved::new(worker, config).await?;
+        let resolved = ResolvedConfig::new(worker, config).await?;
         let shown = self.hide(&resolved.properties);
-        let Resolved { properties, mut redactor, .. } = resolved.hiding_all_but(&shown);
+        let ResolvedConfig { properties, mut redactor, .. } = resolved.hiding_all_but(&shown);
         // Java's log comes line by line, and a private key has many.
         let lines = properties.values().zip(shown.values()).filter(|(_, shown)| *shown == HIDDEN).flat_map(|(value, _)| value.lines());
         let is_distinct = |line: &&str| line.len() >= DISTINCT_LENGTH && !shown.values().any(|value| value.contains(line));

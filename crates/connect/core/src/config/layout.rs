@@ -1,6 +1,6 @@
 //! Finds the plugins that a connector's config names, and the keys that belong to each.
 
-use ottla_connect_api::internal::PluginFacts;
+use ottla_connect_api::internal::PluginSpec;
 use ottla_connect_api::{ConnectError, Properties, Result};
 
 use crate::plugins::{PluginType, Plugins};
@@ -15,38 +15,38 @@ pub(super) const CONVERTERS: [(&str, PluginType); 3] = [
 pub(super) const MAX_ALIASES: usize = 1000;
 
 /// A converter, transform or predicate that a config names.
-pub(super) struct Part<'a> {
+pub(super) struct SubPlugin<'a> {
     pub(super) ty: PluginType,
     /// Such as `key.converter.` or `transforms.mask.`.
     pub(super) prefix: String,
     /// Empty for a converter.
     pub(super) alias: &'a str,
     pub(super) class_key: String,
-    pub(super) plugin: Result<&'a PluginFacts>,
+    pub(super) plugin: Result<&'a PluginSpec>,
 }
 
-impl<'a> Part<'a> {
-    pub(super) fn converter(plugins: &'a Plugins, key: &str, ty: PluginType, class: &str) -> Part<'a> {
-        Part { ty, prefix: format!("{key}."), alias: "", class_key: key.to_owned(), plugin: plugins.find(ty, class) }
+impl<'a> SubPlugin<'a> {
+    pub(super) fn converter(plugins: &'a Plugins, key: &str, ty: PluginType, class: &str) -> SubPlugin<'a> {
+        SubPlugin { ty, prefix: format!("{key}."), alias: "", class_key: key.to_owned(), plugin: plugins.find(ty, class) }
     }
 
-    pub(super) fn aliased(plugins: &'a Plugins, config: &Properties, ty: PluginType, alias: &'a str) -> Part<'a> {
+    pub(super) fn aliased(plugins: &'a Plugins, config: &Properties, ty: PluginType, alias: &'a str) -> SubPlugin<'a> {
         let prefix = format!("{}.{alias}.", if ty == PluginType::Predicate { "predicates" } else { "transforms" });
         let class_key = format!("{prefix}type");
         let plugin = match config.get(&class_key) {
             Some(class) => plugins.find(ty, class),
             None => Err(ConnectError::config(format!("Missing required configuration \"{class_key}\" which has no default value."))),
         };
-        Part { ty, prefix, alias, class_key, plugin }
+        SubPlugin { ty, prefix, alias, class_key, plugin }
     }
 
     /// Returns the part's keys without their prefix.
     pub(super) fn settings(&self, config: &Properties) -> Properties {
-        settings_below(config, &self.prefix)
+        with_prefix_removed(config, &self.prefix)
     }
 }
 
-pub(super) fn settings_below(config: &Properties, prefix: &str) -> Properties {
+pub(super) fn with_prefix_removed(config: &Properties, prefix: &str) -> Properties {
     let own = config.range(prefix.to_owned()..).map_while(|(key, value)| Some((key.strip_prefix(prefix)?, value)));
     own.map(|(key, value)| (key.to_owned(), value.clone())).collect()
 }
@@ -56,11 +56,11 @@ pub(super) fn items<'a>(config: &'a Properties, key: &str) -> impl Iterator<Item
 }
 
 /// Returns the converters, transforms and predicates that the config itself names.
-pub(super) fn parts<'a>(plugins: &'a Plugins, config: &'a Properties) -> Vec<Part<'a>> {
+pub(super) fn parts<'a>(plugins: &'a Plugins, config: &'a Properties) -> Vec<SubPlugin<'a>> {
     let mut parts = Vec::new();
     for (key, ty) in [("transforms", PluginType::Transformation), ("predicates", PluginType::Predicate)] {
-        parts.extend(items(config, key).take(MAX_ALIASES).map(|alias| Part::aliased(plugins, config, ty, alias)));
+        parts.extend(items(config, key).take(MAX_ALIASES).map(|alias| SubPlugin::aliased(plugins, config, ty, alias)));
     }
-    parts.extend(CONVERTERS.iter().filter_map(|(key, ty)| Some(Part::converter(plugins, key, *ty, config.get(*key)?))));
+    parts.extend(CONVERTERS.iter().filter_map(|(key, ty)| Some(SubPlugin::converter(plugins, key, *ty, config.get(*key)?))));
     parts
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_connect_api::internal::Factory;
 use ottla_connect_api::{Properties, Result};
-use ottla_connect_rest::Fit;
+use ottla_connect_rest::ConfigCompat;
 use ottla_connect_rest::secrets::{HIDDEN, is_reference};
 use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::Value;
@@ -14,10 +14,10 @@ use super::clients::{Clients, is_override};
 use super::connector::connector;
 use super::connector_keys::RUNTIME;
 use super::infos::ConfigInfos;
-use super::layout::{parts, settings_below};
-use super::originals::note_unstated;
-use super::references::{Redactor, Resolved};
-use super::validation::without_asking;
+use super::layout::{parts, with_prefix_removed};
+use super::originals::note_implicit_settings;
+use super::references::{Redactor, ResolvedConfig};
+use super::validation::validate_offline;
 use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
 
@@ -30,7 +30,7 @@ pub fn asks_for_java(config: &Properties) -> bool {
 
 /// Returns the connector, converters, transforms and predicates that a config names and this
 /// program lacks, each with the prefix of its keys.
-pub fn lacking_plugins(plugins: &Plugins, config: &Properties) -> Vec<(String, String)> {
+pub fn missing_plugins(plugins: &Plugins, config: &Properties) -> Vec<(String, String)> {
     let connector = config.get("connector.class").filter(|class| plugins.connector(class).is_err()).map(|class| (String::new(), class));
     let others = parts(plugins, config).into_iter().filter(|part| part.plugin.is_err());
     let all = connector.into_iter().chain(others.filter_map(|part| Some((part.prefix, config.get(&part.class_key)?))));
@@ -51,8 +51,8 @@ pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Prop
 }
 
 /// Runs the worker's and the connector's validation without contacting an external system.
-fn offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<ConfigInfos> {
-    let (mut infos, plugin) = (without_asking(worker, plugins, resolved)?, connector(plugins, &resolved.properties)?);
+fn offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig) -> Result<ConfigInfos> {
+    let (mut infos, plugin) = (validate_offline(worker, plugins, resolved)?, connector(plugins, &resolved.properties)?);
     let (definition, mut adapted) = ((plugin.config_def)(), Adapted::new(plugins, plugin, &resolved.properties).properties);
     // A reference instead of a number must not keep the other keys from being checked.
     let invalid: BTreeSet<String> = definition.problems(&adapted).into_iter().map(|problem| problem.key).collect_set();
@@ -78,7 +78,7 @@ pub fn old_names(plugins: &Plugins, config: &Properties) -> BTreeMap<String, Str
     let mut all = BTreeMap::new();
     for part in parts(plugins, config) {
         let Ok(plugin) = part.plugin else { continue };
-        let names = Adapted::new(plugins, plugin, &settings_below(config, &part.prefix)).old_names;
+        let names = Adapted::new(plugins, plugin, &with_prefix_removed(config, &part.prefix)).old_names;
         all.extend(names.into_iter().map(|(new, old)| (format!("{}{new}", part.prefix), format!("{}{old}", part.prefix))));
     }
     all
@@ -98,11 +98,11 @@ fn providers_of(value: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Leaves `${…}` references unresolved, so that no local secret is read.
-fn as_written(config: &Properties) -> Resolved {
-    Resolved { properties: config.clone(), redactor: Redactor::default(), problems: Vec::new() }
+fn as_written(config: &Properties) -> ResolvedConfig {
+    ResolvedConfig { properties: config.clone(), redactor: Redactor::default(), problems: Vec::new() }
 }
 
-impl Resolved {
+impl ResolvedConfig {
     /// Returns the clients of a connector whose class this program may lack.
     pub fn clients<'a>(&'a self, worker: &'a WorkerConfig) -> Clients<'a> {
         Clients { worker, connector: &self.properties }
@@ -110,20 +110,20 @@ impl Resolved {
 }
 
 /// Checks whether a config stored by another cluster would run here.
-pub fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Fit {
-    let mut lacking: Vec<String> = lacking_plugins(plugins, config).into_iter().map(|(_, class)| class).collect();
+pub fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> ConfigCompat {
+    let mut lacking: Vec<String> = missing_plugins(plugins, config).into_iter().map(|(_, class)| class).collect();
     lacking.shared_sort();
     lacking.dedup();
     if !lacking.is_empty() {
         let note = |(new, old)| format!("{old} is an old name, which newer jars ignore; they read {new}.");
-        return Fit { lacking, errors: old_names(plugins, config).into_iter().map(note).collect(), ..Fit::default() };
+        return ConfigCompat { lacking, errors: old_names(plugins, config).into_iter().map(note).collect(), ..ConfigCompat::default() };
     }
     // ottla workers mask passwords, and any placeholder will do for this check.
     let config: Properties = config.iter().map(|(key, value)| (key.clone(), value.replace(HIDDEN, "hidden"))).collect();
     let resolved = as_written(&config).hiding_passwords(plugins);
-    let mut fit = findings(worker, plugins, &resolved).unwrap_or_else(|error| Fit { errors: vec![error.to_string()], ..Fit::default() });
+    let mut fit = findings(worker, plugins, &resolved).unwrap_or_else(|error| ConfigCompat { errors: vec![error.to_string()], ..ConfigCompat::default() });
     if let Some(connector) = config.get("connector.class").and_then(|class| plugins.connector(class).ok()) {
-        note_unstated(connector.class, &config, &mut fit);
+        note_implicit_settings(connector.class, &config, &mut fit);
     }
     for provider in providers_in(&config) {
         let reads = "ottla reads variables, files and folders";
@@ -137,8 +137,8 @@ pub fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Fit
     fit
 }
 
-fn findings(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<Fit> {
-    let (infos, config, mut fit) = (offline(worker, plugins, resolved)?.to_json(), &resolved.properties, Fit::default());
+fn findings(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig) -> Result<ConfigCompat> {
+    let (infos, config, mut fit) = (offline(worker, plugins, resolved)?.to_json(), &resolved.properties, ConfigCompat::default());
     for key in infos["configs"].as_array().into_iter().flatten() {
         let name = key["value"]["name"].as_str().unwrap_or_default();
         // The value of a reference is unknown, but a key that does not exist is wrong with any.
@@ -148,7 +148,7 @@ fn findings(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Re
         }
         let texts = |field: &'static str| key["value"][field].as_array().into_iter().flatten().filter_map(Value::as_str);
         for error in texts("errors") {
-            if has_reference(value) || depends_on_place(config, error) {
+            if has_reference(value) || depends_on_host(config, error) {
                 add_once(&mut fit.differences, format!("Without the workers' files and secrets this could not be checked: {error}"));
             } else {
                 add_once(&mut fit.errors, error.to_owned());
@@ -161,7 +161,7 @@ fn findings(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Re
 
 /// Returns whether an error is about a file that this machine lacks, or about the value of a
 /// reference. A client's error begins with its key, which may have a prefix in the config.
-fn depends_on_place(config: &Properties, error: &str) -> bool {
+fn depends_on_host(config: &Properties, error: &str) -> bool {
     let is_about = |key: &str| error.split(": ").any(|subject| subject.contains('.') && key.ends_with(subject));
     error.contains("(os error ") || error.contains("${") || config.iter().any(|(key, value)| has_reference(value) && is_about(key))
 }
@@ -183,17 +183,17 @@ mod tests {
     use crate::config::Mode;
 
     /// A test connector that rejects any `driver` setting.
-    struct Picky;
+    struct RejectingConnector;
 
     #[async_trait]
-    impl Connector for Picky {
+    impl Connector for RejectingConnector {
         fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
             Vec::from_iter(config.optional("driver").map(|driver| ConfigProblem::new("driver", format!("no {driver}"))))
         }
     }
 
     #[async_trait]
-    impl SinkConnector for Picky {
+    impl SinkConnector for RejectingConnector {
         async fn start_task(&self, _: &Config, _: Context) -> Result<Box<dyn SinkTask>> {
             Err(ConnectError::failed("it only validates"))
         }
@@ -204,16 +204,16 @@ mod tests {
     }
 
     #[test]
-    fn a_jars_connector_has_the_old_names_of_its_transforms() {
+    fn old_transform_keys_are_found_for_java_connectors() {
         let mut config = pairs("connector.class=a.Jar transforms=r transforms.r.blacklist=card");
         config.insert("transforms.r.type".to_owned(), "org.apache.kafka.connect.transforms.ReplaceField$Value".to_owned());
         assert_eq!(old_names(&Plugins::new(Vec::new()), &config), pairs("transforms.r.exclude=transforms.r.blacklist"));
     }
 
     #[test]
-    fn what_only_the_connector_refuses_counts_too() {
+    fn connector_specific_errors_are_reported() {
         let keys = || ConfigDef::new(&[ConfigKey::new("driver", ConfigType::String, ""), ConfigKey::new("port", ConfigType::Int, "")]);
-        let plugins = Plugins::new(vec![Plugin::sink("demo.Picky", keys, || Box::new(Picky))]);
+        let plugins = Plugins::new(vec![Plugin::sink("demo.Picky", keys, || Box::new(RejectingConnector))]);
         let own = pairs("bootstrap.servers=b:1 key.converter=JsonConverter value.converter=JsonConverter offset.storage.file.filename=f");
         let worker = WorkerConfig::new(Mode::Standalone, own, &|_| false, false).expect("a worker");
         let config = |more: &str| pairs(&format!("name=n connector.class=demo.Picky topics=t {more}"));

@@ -10,7 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_connect_api::{ConfigProblem, ConnectError, ErrorKind, Properties, Result};
-use ottla_connect_rest::secrets::{HIDDEN, has_only_references, is_named_as_secret, without_logins};
+use ottla_connect_rest::secrets::{HIDDEN, has_only_references, is_named_as_secret, mask_url_passwords};
 use ottla_wire::common::config_providers::{ProviderError, resolve_strictly};
 use percent_encoding::percent_decode_str;
 
@@ -71,16 +71,16 @@ impl Redactor {
     }
 }
 
-pub struct Resolved {
+pub struct ResolvedConfig {
     pub properties: Properties,
     pub redactor: Redactor,
     /// The references that could not be replaced.
     pub(super) problems: Vec<ConfigProblem>,
 }
 
-impl Resolved {
+impl ResolvedConfig {
     /// Reads the secrets again at each call, so a task that restarts gets a new password.
-    pub async fn new(worker: &WorkerConfig, raw: &Properties) -> Result<Resolved> {
+    pub async fn new(worker: &WorkerConfig, raw: &Properties) -> Result<ResolvedConfig> {
         let mut providers = worker.values().originals().clone();
         providers.retain(|key, _| key.starts_with("config.providers"));
         let (names, raw) = (worker.provider_names(), raw.clone());
@@ -89,13 +89,13 @@ impl Resolved {
 
     /// Makes the redactor hide the config's own passwords too, as another system may repeat them in
     /// an error: plain, decoded, escaped in JSON, or with their user in a header.
-    pub fn hiding_passwords(self, plugins: &Plugins) -> Resolved {
+    pub fn hiding_passwords(self, plugins: &Plugins) -> ResolvedConfig {
         let shown = hide_secrets(plugins, &self.properties);
         self.hiding_all_but(&shown)
     }
 
     /// Redacts the secrets that are masked in `shown`.
-    pub(super) fn hiding_all_but(mut self, shown: &Properties) -> Resolved {
+    pub(super) fn hiding_all_but(mut self, shown: &Properties) -> ResolvedConfig {
         let is_user = |key: &str| key.ends_with("user") || key.ends_with("username");
         let users: Vec<_> = self.properties.iter().filter(|(key, _)| is_user(key)).map(|(_, user)| user.trim()).take(MAX_USERS).collect();
         for secret in secrets_in(&self.properties, shown).into_iter().take(MAX_SECRETS) {
@@ -118,7 +118,7 @@ impl Resolved {
     }
 
     /// Fails if a reference remains.
-    pub fn complete(self) -> Result<Resolved> {
+    pub fn complete(self) -> Result<ResolvedConfig> {
         match self.problems.first() {
             Some(problem) => Err(ConnectError::config(&problem.message)),
             None => Ok(self),
@@ -126,7 +126,7 @@ impl Resolved {
     }
 }
 
-fn resolve(providers: &Properties, names: &[String], mut properties: Properties) -> Resolved {
+fn resolve(providers: &Properties, names: &[String], mut properties: Properties) -> ResolvedConfig {
     let (mut redactor, mut problems) = (Redactor::default(), Vec::new());
     for (key, value) in &mut properties {
         let mut resolved = String::new();
@@ -156,10 +156,10 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
         }
         // Beside its references, a value may have a password of its own.
         let has_own_secret = resolved != *value && is_named_as_secret(key) && !has_only_references(key, value);
-        redactor.add(&resolved, &if has_own_secret { HIDDEN.to_owned() } else { without_logins(value) });
+        redactor.add(&resolved, &if has_own_secret { HIDDEN.to_owned() } else { mask_url_passwords(value) });
         *value = resolved;
     }
-    Resolved { properties, redactor, problems }
+    ResolvedConfig { properties, redactor, problems }
 }
 
 fn look_up(providers: &Properties, reference: &str) -> Result<String, String> {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use ottla_connect_api::{ConfigType, Properties};
-use ottla_connect_rest::secrets::{HIDDEN, has_only_references, is_named_as_secret, logins, says_where, without_logins};
+use ottla_connect_rest::secrets::{HIDDEN, has_only_references, is_named_as_secret, password_ranges, is_connection_key, mask_url_passwords};
 
 use super::layout::parts;
 use super::worker::WorkerConfig;
@@ -27,7 +27,7 @@ pub(super) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties
     }
     let shown = |key: &str, value: &str| match types.get(key).map_or_else(|| is_named_as_secret(key), |ty| *ty == ConfigType::Password) {
         true if !value.trim().is_empty() && !has_only_references(key, value) => HIDDEN.to_owned(),
-        _ => without_logins(value),
+        _ => mask_url_passwords(value),
     };
     config.iter().map(|(key, value)| (key.clone(), shown(key, value))).collect()
 }
@@ -36,7 +36,7 @@ pub(super) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties
 pub(super) fn secrets_in<'a>(config: &'a Properties, shown: &Properties) -> Vec<&'a str> {
     let of_value = |(value, shown): (&'a String, &String)| match shown.as_str() {
         HIDDEN => vec![value.trim()],
-        _ => logins(value).into_iter().map(|range| &value[range]).collect(),
+        _ => password_ranges(value).into_iter().map(|range| &value[range]).collect(),
     };
     config.values().zip(shown.values()).flat_map(of_value).collect()
 }
@@ -53,7 +53,7 @@ pub fn restore_secrets(plugins: &Plugins, config: &mut Properties, stored: &Prop
 /// Restores masked values. `hidden` is the masked form of `stored`.
 pub(super) fn restore_hidden(config: &mut Properties, stored: &Properties, hidden: &Properties) {
     let is_changed = |key: &String| config.get(key) != hidden.get(key) && config.get(key) != stored.get(key);
-    if config.iter().chain(stored).any(|(key, value)| says_where(key, value) && is_changed(key)) {
+    if config.iter().chain(stored).any(|(key, value)| is_connection_key(key, value) && is_changed(key)) {
         return;
     }
     for ((key, shown), secret) in hidden.iter().zip(stored.values()) {

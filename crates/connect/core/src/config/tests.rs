@@ -8,10 +8,10 @@ use ottla_connect_api::{
 
 use super::adaptation::Adapted;
 use super::connector::warnings_of_converter;
-use super::layout::Part;
-use super::remark::Weight;
+use super::layout::SubPlugin;
+use super::diagnostic::Severity;
 use super::secrets::hide_secrets;
-use super::{Clients, ConnectorConfig, Mode, Resolved, WorkerConfig, check, fit, restore_secrets, shown_config, validate};
+use super::{Clients, ConnectorConfig, Mode, ResolvedConfig, WorkerConfig, check, fit, restore_secrets, shown_config, validate};
 use crate::plugins::{PluginType, Plugins};
 
 const SINK: &str = "name=n connector.class=DemoSink topics=t";
@@ -74,7 +74,7 @@ async fn errors(worker: &WorkerConfig, base: &str, more: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_people_write_passes() {
+async fn typical_configs_are_valid() {
     for (base, more) in [
         (SINK, "key.converter=org.apache.kafka.connect.storage.StringConverter key.converter.schemas.enable=false"),
         (SINK, "value.converter=Json value.converter.schema.registry.url=http://r key.converter.schemas.enable=TRUE"),
@@ -92,7 +92,7 @@ async fn what_people_write_passes() {
 }
 
 #[tokio::test]
-async fn a_mistake_is_refused_by_name() {
+async fn errors_name_the_invalid_key() {
     let filter = "transforms=a transforms.a.type=Filter";
     for (base, more, error) in [
         (SINK, "task.max=2", "Did you mean tasks.max?"),
@@ -165,7 +165,7 @@ async fn what_java_ignores_passes_with_a_warning() {
 }
 
 #[tokio::test]
-async fn a_stored_config_runs_unless_other_records_would_flow() {
+async fn a_stored_config_is_rejected_only_if_records_would_differ() {
     let worker = worker("");
     let avro = "value.converter=Avro value.converter.schema.registry.url=http://127.0.0.1:1 value.converter";
     for (more, runs) in [
@@ -179,13 +179,13 @@ async fn a_stored_config_runs_unless_other_records_would_flow() {
     ] {
         let text = format!("{SINK} {more}");
         assert_ne!(errors(&worker, &text, "").await, "", "{more}");
-        let checked = check(&worker, &plugins(), &Resolved::new(&worker, &properties(&text)).await.expect("resolved"));
+        let checked = check(&worker, &plugins(), &ResolvedConfig::new(&worker, &properties(&text)).await.expect("resolved"));
         assert_eq!(checked.ok().map(|warnings| warnings.len()), runs.then_some(1), "{more}");
     }
 }
 
 #[tokio::test]
-async fn a_form_marks_the_key_that_is_wrong() {
+async fn errors_are_attached_to_the_invalid_key() {
     for (more, key) in [
         ("type=Cast$Value transforms.a.spec=n:decimal", "transforms.a.spec"),
         ("type=Cast$Value transforms.a.spec=a:b:c", "transforms.a.spec"),
@@ -270,7 +270,7 @@ fn a_config_that_was_read_can_be_sent_back() {
 }
 
 #[test]
-fn a_stored_secret_does_not_follow_to_another_address() {
+fn secrets_are_not_restored_after_an_address_change() {
     let stored = properties(&format!("{SINK} pin=1 database.hostname=a database.sslmode=verify-full link=http://a"));
     let is_kept = |change: &dyn Fn(&mut Properties)| {
         let mut config = hide_secrets(&plugins(), &stored);
@@ -285,7 +285,7 @@ fn a_stored_secret_does_not_follow_to_another_address() {
 }
 
 async fn connector(worker: WorkerConfig, text: &str) -> ConnectorConfig {
-    let resolved = Resolved::new(&worker, &properties(text)).await.expect("resolved");
+    let resolved = ResolvedConfig::new(&worker, &properties(text)).await.expect("resolved");
     ConnectorConfig::new(&Arc::new(worker), &Arc::new(plugins()), &resolved).expect("a config")
 }
 
@@ -298,7 +298,7 @@ async fn a_task_reads_the_topics_of_its_own_config_even_if_the_connectors_is_new
 }
 
 #[tokio::test]
-async fn a_client_gets_the_workers_login_only_if_it_has_nothing_of_its_own() {
+async fn clients_inherit_worker_credentials_only_without_own_settings() {
     for (of_worker, of_connector, inherits) in
         [("", "", true), ("producer.security.protocol=SSL", "", false), ("", "producer.override.bootstrap.servers=127.0.0.1:2", false)]
     {
@@ -318,7 +318,7 @@ async fn a_new_topic_gets_the_settings_of_its_first_group() {
 }
 
 #[test]
-fn a_worker_starts_with_the_keys_of_a_real_file_and_names_the_idle_ones() {
+fn a_real_worker_file_loads_with_warnings_for_ignored_keys() {
     let worker = worker("plugin.path=${HOME}/plugins group.id=g linger.ms=1 offset.flush.intervall.ms=1 producer.linger.ms=1");
     let advice = ["standalone", "producer.linger.ms?", "offset.flush.interval.ms?", "Kafka's jars"];
     assert_eq!(worker.warnings().len(), advice.len());
@@ -326,11 +326,11 @@ fn a_worker_starts_with_the_keys_of_a_real_file_and_names_the_idle_ones() {
 }
 
 #[test]
-fn the_settings_that_a_workers_converter_does_not_obey_are_named() {
+fn ignored_worker_converter_settings_are_reported() {
     let plugins = plugins();
     let settings = "schemas.enable=false normalize.schemas=true auto.register.schema=false use.schema.id=5";
     let settings = properties(&settings.split(' ').map(|pair| format!("value.converter.{pair} ")).collect::<String>());
-    let warnings = warnings_of_converter(&plugins, &Part::converter(&plugins, "value.converter", PluginType::Converter, "Avro"), &settings);
+    let warnings = warnings_of_converter(&plugins, &SubPlugin::converter(&plugins, "value.converter", PluginType::Converter, "Avro"), &settings);
     let [lacking, misspelt] = &warnings[..] else { panic!("{warnings:?}") };
     assert!(lacking.contains("use.schema.id is not supported") && misspelt.ends_with("value.converter.auto.register.schemas?"));
 }
@@ -340,7 +340,7 @@ const MYSQL: &str = "io.debezium.connector.mysql.MySqlConnector";
 const JDBC: &str = "io.confluent.connect.jdbc.JdbcSourceConnector";
 
 /// Returns stub database connectors, to which the Java plugins' key rules apply.
-fn of_databases() -> Plugins {
+fn database_plugins() -> Plugins {
     let keys = || {
         let names = ["topic.prefix", "database.sslmode", "plugin.name", "snapshot.mode", "connection.url", "connection.attempts"];
         ConfigDef::new(&names.map(|name| ConfigKey::new(name, ConfigType::String, ""))).with_prefix("connection.")
@@ -349,7 +349,7 @@ fn of_databases() -> Plugins {
 }
 
 fn adapted(class: &str, text: &str) -> Adapted {
-    let plugins = of_databases();
+    let plugins = database_plugins();
     Adapted::new(&plugins, plugins.connector(class).expect("a class"), &properties(text))
 }
 
@@ -372,39 +372,39 @@ fn debezium_1_skips_truncates_besides_what_a_config_lists() {
 #[test]
 fn a_parameter_of_a_driver_is_refused_only_if_it_matters() {
     for (class, setting, weight, left) in [
-        (JDBC, "connection.colour=red", Some(Weight::Warning), ""),
-        (JDBC, "connection.tinyInt1isBit=true", Some(Weight::Warning), ""),
-        (JDBC, "connection.sslmod=require", Some(Weight::RefusesNew), ""),
-        (JDBC, "connection.attempt=1", Some(Weight::RefusesNew), ""),
-        (JDBC, "connection.channelBinding=require", Some(Weight::RefusesAll), ""),
-        (JDBC, "connection.tinyInt1isBit=false", Some(Weight::RefusesAll), ""),
+        (JDBC, "connection.colour=red", Some(Severity::Warning), ""),
+        (JDBC, "connection.tinyInt1isBit=true", Some(Severity::Warning), ""),
+        (JDBC, "connection.sslmod=require", Some(Severity::RejectNew), ""),
+        (JDBC, "connection.attempt=1", Some(Severity::RejectNew), ""),
+        (JDBC, "connection.channelBinding=require", Some(Severity::RejectAll), ""),
+        (JDBC, "connection.tinyInt1isBit=false", Some(Severity::RejectAll), ""),
         (JDBC, "connection.sslMode=REQUIRED", None, "connection.sslMode=REQUIRED"),
         (JDBC, "connection.url=jdbc:sqlite:x", None, "connection.url=jdbc:sqlite:x"),
-        (JDBC, "connection.url=jdbc:oracle:thin", Some(Weight::RefusesAll), "connection.url=jdbc:oracle:thin"),
-        (POSTGRES, "database.channelBinding=require", Some(Weight::RefusesAll), ""),
-        (POSTGRES, "driver.sslmode=require", Some(Weight::RefusesAll), ""),
-        (POSTGRES, "database.ssl=true", Some(Weight::Warning), "database.sslmode=verify-full"),
-        (POSTGRES, "plugin.name=wal2json", Some(Weight::RefusesNew), "plugin.name=pgoutput"),
-        (POSTGRES, "slot.drop.on.stop=true", Some(Weight::Warning), ""),
-        (MYSQL, "database.useSSL=true", Some(Weight::Warning), ""),
+        (JDBC, "connection.url=jdbc:oracle:thin", Some(Severity::RejectAll), "connection.url=jdbc:oracle:thin"),
+        (POSTGRES, "database.channelBinding=require", Some(Severity::RejectAll), ""),
+        (POSTGRES, "driver.sslmode=require", Some(Severity::RejectAll), ""),
+        (POSTGRES, "database.ssl=true", Some(Severity::Warning), "database.sslmode=verify-full"),
+        (POSTGRES, "plugin.name=wal2json", Some(Severity::RejectNew), "plugin.name=pgoutput"),
+        (POSTGRES, "slot.drop.on.stop=true", Some(Severity::Warning), ""),
+        (MYSQL, "database.useSSL=true", Some(Severity::Warning), ""),
         (MYSQL, "driver.connectionTimeZone=UTC", None, "driver.connectionTimeZone=UTC"),
-        (MYSQL, "snapshot.mode=never", Some(Weight::RefusesNew), "snapshot.mode=no_data"),
+        (MYSQL, "snapshot.mode=never", Some(Severity::RejectNew), "snapshot.mode=no_data"),
     ] {
         let adapted = adapted(class, setting);
-        let weights: Vec<Weight> = adapted.remarks.iter().map(|remark| remark.weight).collect();
+        let weights: Vec<Severity> = adapted.remarks.iter().map(|remark| remark.weight).collect();
         assert_eq!((weights, adapted.properties), (Vec::from_iter(weight), properties(left)), "{setting}");
     }
 }
 
 #[test]
-fn a_parameter_that_debezium_passes_to_its_driver_is_no_old_name() {
+fn debezium_driver_parameters_are_not_reported_as_renamed() {
     let config = properties(&format!("name=n connector.class={POSTGRES} database.ssl=true table.whitelist=a.b"));
-    assert_eq!(Vec::from_iter(super::old_names(&of_databases(), &config).into_values()), ["table.whitelist"]);
+    assert_eq!(Vec::from_iter(super::old_names(&database_plugins(), &config).into_values()), ["table.whitelist"]);
 }
 
 #[test]
-fn the_check_of_a_java_cluster_knows_the_plugin_of_a_slot() {
-    let found = |more: &str| fit(&worker(""), &of_databases(), &properties(&format!("name=n connector.class={POSTGRES} {more}")));
+fn compatibility_check_considers_the_slot_plugin() {
+    let found = |more: &str| fit(&worker(""), &database_plugins(), &properties(&format!("name=n connector.class={POSTGRES} {more}")));
     assert!(found("plugin.name=wal2json").errors.concat().contains("only a slot of pgoutput"));
     assert!(found("plugin.name=pgoutput").errors.is_empty() && found("plugin.name=pgoutput").differences.is_empty());
 }

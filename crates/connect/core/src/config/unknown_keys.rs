@@ -6,9 +6,9 @@ use ottla_connect_api::internal::near_miss;
 use ottla_connect_api::{ConfigDef, Properties};
 
 use super::connector_keys::RUNTIME;
-use super::originals::{Fate, entries_of, is_fully_known};
-use super::remark::{Remark, Weight};
-use super::worker::is_of_security;
+use super::originals::{KeyPolicy, entries_of, is_fully_known};
+use super::diagnostic::{Diagnostic, Severity};
+use super::worker::is_security_key;
 use super::worker_keys::{COMMON, DISTRIBUTED, STANDALONE};
 use crate::plugins::{PluginType, Plugins};
 
@@ -20,7 +20,7 @@ const COMMENTS: [&str; 5] = ["comment", "_comment", "__comment", "#", "//"];
 const LEFTOVERS: [&str; 5] = ["schemas.enable", "converter.type", "schema.registry.", "basic.auth.", "plugin.version"];
 
 /// The plugin that a config key belongs to.
-pub(super) struct Owner<'a> {
+pub(super) struct KeyOwner<'a> {
     pub(super) config: &'a Properties,
     /// Empty for the connector.
     pub(super) prefix: &'a str,
@@ -28,32 +28,32 @@ pub(super) struct Owner<'a> {
     pub(super) definition: &'a ConfigDef,
 }
 
-impl Owner<'_> {
+impl KeyOwner<'_> {
     /// Diagnoses an unknown key. `name` excludes the prefix.
-    pub(super) fn remark_on(&self, name: &str) -> Remark {
+    pub(super) fn diagnose(&self, name: &str) -> Diagnostic {
         let key = format!("{}{name}", self.prefix);
-        if let Some(meant) = self.meant_by(name) {
-            return Remark::near_miss(&key, &format!("{}{meant}", self.prefix));
+        if let Some(meant) = self.intended_key(name) {
+            return Diagnostic::near_miss(&key, &format!("{}{meant}", self.prefix));
         }
         let (short_class, is_of_connector) = (self.class.rsplit('.').next().unwrap_or(self.class), self.prefix.is_empty());
         let ending = [".list", ".ms"].into_iter().find(|ending| self.definition.has(&format!("{name}{ending}")));
         match as_override(name).filter(|_| is_of_connector).or(ending.map(|ending| format!("{key}{ending}"))) {
             Some(meant) => {
-                Remark::new(Weight::Warning, &key, format!("{key} has no effect. Remove it, or make it count by the name {meant}."))
+                Diagnostic::new(Severity::Warning, &key, format!("{key} has no effect. Remove it, or make it count by the name {meant}."))
             }
-            None if is_fully_known(self.class) || is_stray(name) => Remark::idle(&key, &format!("{short_class} does not read it")),
+            None if is_fully_known(self.class) || is_stray(name) => Diagnostic::idle(&key, &format!("{short_class} does not read it")),
             None => {
                 let message = format!("Unknown configuration {key}. Remove it if {short_class} may do without it.");
-                Remark::new(Weight::RefusesNew, &key, message)
+                Diagnostic::new(Severity::RejectNew, &key, message)
             }
         }
     }
 
     /// Returns the key that was probably intended, excluding keys that are already set.
-    fn meant_by(&self, name: &str) -> Option<&'static str> {
+    fn intended_key(&self, name: &str) -> Option<&'static str> {
         let by_old_name = || {
-            entries_of(self.class, false).into_iter().find_map(|entry| match entry.fate {
-                Fate::Renamed(successor) if successor.values.is_empty() && !entry.is_prefix => {
+            entries_of(self.class, false).into_iter().find_map(|entry| match entry.policy {
+                KeyPolicy::Renamed(successor) if successor.values.is_empty() && !entry.is_prefix => {
                     near_miss(name, [entry.name]).map(|_| successor.name)
                 }
                 _ => None,
@@ -87,19 +87,19 @@ pub(super) fn is_leftover(plugins: &Plugins, setting: &str) -> bool {
 }
 
 /// Returns the remark on `connector.runtime` in a config that is to run natively.
-pub(super) fn remark_on_runtime(value: &str) -> Remark {
+pub(super) fn diagnose_runtime(value: &str) -> Diagnostic {
     let message = match value.to_ascii_lowercase().as_str() {
-        "native" | "" => return Remark::idle(RUNTIME, "a new connector runs natively wherever it can"),
+        "native" | "" => return Diagnostic::idle(RUNTIME, "a new connector runs natively wherever it can"),
         "java" => format!(
             "{RUNTIME}=java needs Java's worker. Set plugin.path and java.kafka.libs on this worker; a stored connector then needs \
              `ottla connect move NAME --java`."
         ),
         _ => format!("{RUNTIME} takes only the value java. Correct it, or remove it."),
     };
-    Remark::new(Weight::RefusesNew, RUNTIME, message)
+    Diagnostic::new(Severity::RejectNew, RUNTIME, message)
 }
 
 fn is_stray(name: &str) -> bool {
     let is_of_worker = [COMMON, STANDALONE, DISTRIBUTED].into_iter().flatten().any(|key| key.facts().name == name);
-    is_of_worker || is_of_security(name) || STRAYS.iter().any(|beginning| name.starts_with(beginning))
+    is_of_worker || is_security_key(name) || STRAYS.iter().any(|beginning| name.starts_with(beginning))
 }

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use ottla_connect_api::internal::{Factory, PluginFacts};
+use ottla_connect_api::internal::{Factory, PluginSpec};
 use ottla_connect_api::{ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Properties, Result};
 use ottla_connect_rest::secrets::HIDDEN;
-use ottla_resource_limits::polled_aside;
+use ottla_resource_limits::poll_blocking;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_name;
 use ottla_wire::internal::Collect;
@@ -17,19 +17,19 @@ use ottla_wire::internal::Collect;
 use super::adaptation::Adapted;
 use super::clients::{Clients, is_override};
 use super::connector::{connector, make};
-use super::connector_keys::{self, OF_TRANSFORMS, RUNTIME, version};
-use super::infos::{ConfigInfos, Info};
-use super::layout::{CONVERTERS, MAX_ALIASES, Part, items, parts};
-use super::references::Resolved;
-use super::remark::{Remark, Weight};
+use super::connector_keys::{self, TRANSFORM_KEYS, RUNTIME, version};
+use super::infos::{ConfigInfos, KeyInfo};
+use super::layout::{CONVERTERS, MAX_ALIASES, SubPlugin, items, parts};
+use super::references::ResolvedConfig;
+use super::diagnostic::{Diagnostic, Severity};
 use super::secrets::shown_config;
 use super::topic_creation::{self, TopicCreation};
-use super::unknown_keys::{Owner, is_comment, is_leftover, remark_on_runtime};
+use super::unknown_keys::{KeyOwner, is_comment, is_leftover, diagnose_runtime};
 use super::worker::{Mode, WorkerConfig};
-use crate::plugins::{PLUGIN_VERSION, PluginType, Plugins, guarded};
+use crate::plugins::{PLUGIN_VERSION, PluginType, Plugins, catch_panic};
 
 /// Must stay below the REST request timeout of 90 seconds.
-const CONNECTOR_LIMIT: Duration = Duration::from_secs(60);
+const VALIDATION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of keys in a config. Bounds the search for similar names.
 const MAX_KEYS: usize = 10_000;
 
@@ -39,21 +39,21 @@ const TYPE: ConfigKey = ConfigKey::new("type", ConfigType::Class, "The class of 
 /// `connector.class` is unknown or the config is too large.
 pub async fn validate(worker: &WorkerConfig, plugins: &Plugins, raw: &Properties) -> Result<ConfigInfos> {
     // A config may be large, or refer to a file whose read blocks.
-    polled_aside(validate_here(worker, plugins, raw)).await
+    poll_blocking(validate_here(worker, plugins, raw)).await
 }
 
 async fn validate_here(worker: &WorkerConfig, plugins: &Plugins, raw: &Properties) -> Result<ConfigInfos> {
-    let resolved = Resolved::new(worker, raw).await?.hiding_passwords(plugins);
+    let resolved = ResolvedConfig::new(worker, raw).await?.hiding_passwords(plugins);
     let redacted = |error| resolved.redactor.redact_error(&error);
-    let (mut infos, adapted) = guarded(async { Validation::run(worker, plugins, &resolved, Age::New) }).await.map_err(redacted)?;
+    let (mut infos, adapted) = catch_panic(async { Validation::run(worker, plugins, &resolved, Age::New) }).await.map_err(redacted)?;
     if infos.errors().is_empty() {
-        let asked = guarded(ask_connector(connector(plugins, &resolved.properties)?, &adapted));
+        let asked = catch_panic(run_connector_checks(connector(plugins, &resolved.properties)?, &adapted));
         let failure =
             |reason: String| vec![ConfigProblem::new("connector.class", format!("The connector cannot check its config: {reason}"))];
-        let problems = match tokio::time::timeout(CONNECTOR_LIMIT, asked).await {
+        let problems = match tokio::time::timeout(VALIDATION_TIMEOUT, asked).await {
             Ok(Ok(problems)) => problems,
             Ok(Err(error)) => failure(error.to_string()),
-            Err(_) => failure(format!("it got no answer within {} seconds", CONNECTOR_LIMIT.as_secs())),
+            Err(_) => failure(format!("it got no answer within {} seconds", VALIDATION_TIMEOUT.as_secs())),
         };
         problems.into_iter().for_each(|problem| infos.add(problem));
     }
@@ -62,7 +62,7 @@ async fn validate_here(worker: &WorkerConfig, plugins: &Plugins, raw: &Propertie
 }
 
 /// Validates a stored config, which another worker may have accepted, offline. Returns warnings.
-pub fn check(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<Vec<String>> {
+pub fn check(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig) -> Result<Vec<String>> {
     let (infos, _) = Validation::run(worker, plugins, resolved, Age::Stored)?;
     match infos.errors().join(" ") {
         errors if errors.is_empty() => Ok(infos.warnings().into_iter().map(str::to_owned).collect()),
@@ -70,11 +70,11 @@ pub fn check(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> R
     }
 }
 
-pub(super) fn without_asking(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<ConfigInfos> {
+pub(super) fn validate_offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig) -> Result<ConfigInfos> {
     Ok(Validation::run(worker, plugins, resolved, Age::Stored)?.0)
 }
 
-async fn ask_connector(plugin: &PluginFacts, properties: &Properties) -> Result<Vec<ConfigProblem>> {
+async fn run_connector_checks(plugin: &PluginSpec, properties: &Properties) -> Result<Vec<ConfigProblem>> {
     let config = (plugin.config_def)().parse(properties)?;
     Ok(match &plugin.factory {
         Factory::Source(make) => make().validate(&config).await,
@@ -99,7 +99,7 @@ struct Validation<'a> {
 
 impl<'a> Validation<'a> {
     /// Returns the result, and the config as the plugins read it.
-    fn run(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved, age: Age) -> Result<(ConfigInfos, Properties)> {
+    fn run(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig, age: Age) -> Result<(ConfigInfos, Properties)> {
         let given = &resolved.properties;
         if given.len() > MAX_KEYS {
             return Err(ConnectError::config(format!("Connector config has {} keys; the maximum is {MAX_KEYS}", given.len())));
@@ -114,7 +114,7 @@ impl<'a> Validation<'a> {
         Ok((infos, properties))
     }
 
-    fn check_all(&mut self, plugin: &PluginFacts, resolved: &Resolved) {
+    fn check_all(&mut self, plugin: &PluginSpec, resolved: &ResolvedConfig) {
         let (worker, config, ty) = (self.worker, self.config, PluginType::of(plugin));
         let (common, own) = (connector_keys::definition(ty), (plugin.config_def)());
         let mut problems = common.problems(config);
@@ -131,15 +131,15 @@ impl<'a> Validation<'a> {
             _ => self.check_source(plugin),
         }
         let known = common.with_all(&own);
-        let owner = Owner { config, prefix: "", class: plugin.class, definition: &known };
+        let owner = KeyOwner { config, prefix: "", class: plugin.class, definition: &known };
         for key in config.keys().filter(|key| !known.has(key) && !parts.iter().any(|part| key.starts_with(&part.prefix))) {
             self.check_other(key, ty, &owner);
         }
     }
 
-    fn remark(&mut self, Remark { weight, problem }: Remark) {
+    fn remark(&mut self, Diagnostic { weight, problem }: Diagnostic) {
         match (weight, self.age) {
-            (Weight::RefusesAll, _) | (Weight::RefusesNew, Age::New) => self.infos.add(problem),
+            (Severity::RejectAll, _) | (Severity::RejectNew, Age::New) => self.infos.add(problem),
             _ => self.infos.warn(problem),
         }
     }
@@ -184,7 +184,7 @@ impl<'a> Validation<'a> {
         }
     }
 
-    fn check_part(&mut self, part: &Part<'_>, parts: &[Part<'_>]) {
+    fn check_part(&mut self, part: &SubPlugin<'_>, parts: &[SubPlugin<'_>]) {
         let (prefix, settings) = (&part.prefix, part.settings(self.config));
         let mut definition = part.plugin.as_ref().map(|plugin| (plugin.config_def)()).unwrap_or_default();
         let group = match part.ty {
@@ -195,7 +195,7 @@ impl<'a> Validation<'a> {
         if let Some(group) = &group {
             let label =
                 format!("{} type for {}", if part.ty == PluginType::Predicate { "Predicate" } else { "Transformation" }, part.alias);
-            let mut info = Info::of(TYPE.facts()).placed(group, 0, "LONG", &label);
+            let mut info = KeyInfo::of(TYPE.facts()).placed(group, 0, "LONG", &label);
             info.recommended = self.classes(part.ty);
             self.infos.infos.entry(part.class_key.clone()).or_insert(info);
             definition = definition.with_keys(&[version("plugin.version")]);
@@ -205,11 +205,11 @@ impl<'a> Validation<'a> {
             Err(error) => return self.refuse(&part.class_key, error.to_string()),
         };
         if part.ty == PluginType::Transformation {
-            definition = definition.with_keys(OF_TRANSFORMS);
+            definition = definition.with_keys(TRANSFORM_KEYS);
             self.check_predicate_of(prefix, &settings);
         }
         for (order, key) in (1..).zip(definition.keys()) {
-            let (info, name) = (Info::of(key.facts()), key.facts().name);
+            let (info, name) = (KeyInfo::of(key.facts()), key.facts().name);
             let info = if let Some(group) = &group { info.placed(group, order, "NONE", name) } else { info };
             self.infos.infos.entry(format!("{prefix}{name}")).or_insert(info);
         }
@@ -219,8 +219,8 @@ impl<'a> Validation<'a> {
         let is_of_another =
             |key: &str| parts.iter().any(|it| it.prefix.len() > prefix.len() && format!("{prefix}{key}").starts_with(&it.prefix));
         let is_known = |key: &str| definition.has(key) || if group.is_some() { key == "type" } else { is_leftover(self.plugins, key) };
-        let owner = Owner { config: self.config, prefix, class, definition: &definition };
-        let remarks: Vec<_> = settings.keys().filter(|key| !is_known(key) && !is_of_another(key)).map(|key| owner.remark_on(key)).collect();
+        let owner = KeyOwner { config: self.config, prefix, class, definition: &definition };
+        let remarks: Vec<_> = settings.keys().filter(|key| !is_known(key) && !is_of_another(key)).map(|key| owner.diagnose(key)).collect();
         remarks.into_iter().for_each(|remark| self.remark(remark));
         for ConfigProblem { key, message } in problems {
             // The message has to name the key as the user wrote it.
@@ -255,7 +255,7 @@ impl<'a> Validation<'a> {
     }
 
     /// Checks a key that no definition has.
-    fn check_other(&mut self, key: &str, ty: PluginType, owner: &Owner<'_>) {
+    fn check_other(&mut self, key: &str, ty: PluginType, owner: &KeyOwner<'_>) {
         let of_converter = CONVERTERS.iter().find_map(|(class, ty)| Some((*class, *ty, key.strip_prefix(class)?.strip_prefix('.')?)));
         let of_alias =
             ["transforms", "predicates"].into_iter().find(|list| key.strip_prefix(list).is_some_and(|rest| rest.starts_with('.')));
@@ -267,24 +267,24 @@ impl<'a> Validation<'a> {
             if self.is_harmless(class_key, ty, setting) {
                 return;
             }
-            Remark::new(Weight::Warning, key, format!("{key} has no effect unless the connector also sets {class_key}."))
+            Diagnostic::new(Severity::Warning, key, format!("{key} has no effect unless the connector also sets {class_key}."))
         } else if is_comment(key) {
             return;
         } else if key == RUNTIME {
-            remark_on_runtime(self.text(key))
+            diagnose_runtime(self.text(key))
         } else if key == "topic.creation.enable" {
             if self.text(key).eq_ignore_ascii_case(&self.worker.values().boolean(key).to_string()) {
                 return;
             }
-            Remark::idle(key, "it is a key of the worker")
+            Diagnostic::idle(key, "it is a key of the worker")
         } else if let Some(list) = of_alias.or((is_source && key.starts_with(topic_creation::PREFIX)).then_some("topic.creation.groups")) {
-            Remark::new(Weight::Warning, key, format!("{key} has no effect, because {list} does not list its alias."))
+            Diagnostic::new(Severity::Warning, key, format!("{key} has no effect, because {list} does not list its alias."))
         } else if is_source && key.starts_with("errors.deadletterqueue.") {
-            Remark::idle(key, "only a sink has a dead letter queue")
+            Diagnostic::idle(key, "only a sink has a dead letter queue")
         } else if !is_source && key.starts_with(topic_creation::PREFIX) {
-            Remark::idle(key, "only a source creates topics")
+            Diagnostic::idle(key, "only a source creates topics")
         } else {
-            owner.remark_on(key)
+            owner.diagnose(key)
         };
         self.remark(remark);
     }
@@ -328,7 +328,7 @@ impl<'a> Validation<'a> {
         }
     }
 
-    fn check_source(&mut self, plugin: &PluginFacts) {
+    fn check_source(&mut self, plugin: &PluginSpec) {
         if let Err(problem) = TopicCreation::parse(self.config) {
             self.infos.add(problem);
         }
@@ -340,7 +340,7 @@ impl<'a> Validation<'a> {
         if self.config.contains_key(topic) && !self.infos.has_error(topic) {
             let is_taken = |key| self.worker.values().string(key) == self.text(topic);
             if self.worker.mode() == Mode::Standalone {
-                self.remark(Remark::idle(topic, "a standalone worker keeps offsets in a file"));
+                self.remark(Diagnostic::idle(topic, "a standalone worker keeps offsets in a file"));
             } else if ["config.storage.topic", "status.storage.topic"].into_iter().any(is_taken) {
                 self.refuse(topic, format!("{topic} is already used as another internal topic."));
             }

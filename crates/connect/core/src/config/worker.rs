@@ -134,7 +134,7 @@ impl WorkerConfig {
     /// Returns the properties of a client of the worker itself: the client keys without a prefix.
     pub fn client_properties(&self, kind: ClientKind) -> Properties {
         let known = ottla_client::internal::properties(kind);
-        let belongs = |key: &str| is_of_security(key) || known.iter().any(|(name, _)| *name == key);
+        let belongs = |key: &str| is_security_key(key) || known.iter().any(|(name, _)| *name == key);
         let mut properties = self.values.originals().clone();
         properties.retain(|key, _| belongs(key) && !["group.id", "transactional.id", "config.providers"].contains(&key.as_str()));
         properties
@@ -160,7 +160,7 @@ impl WorkerConfig {
 }
 
 /// Returns whether a client property configures TLS or authentication.
-pub fn is_of_security(key: &str) -> bool {
+pub fn is_security_key(key: &str) -> bool {
     // An address mapping determines where credentials are sent.
     key.starts_with(ottla_client::internal::CONNECT_TO)
         || key == "security.protocol"
@@ -178,7 +178,7 @@ fn warning(definition: &ConfigDef, key: &str) -> Option<String> {
     }
     let is_of = |kind| ottla_client::internal::properties(kind).iter().any(|(name, _)| *name == key);
     let is_defined = if key == OFFSET_FILE { definition.keys().iter().any(|it| it.facts().name == key) } else { definition.has(key) };
-    if is_defined || is_of_security(key) || is_of(ClientKind::Admin) {
+    if is_defined || is_security_key(key) || is_of(ClientKind::Admin) {
         return None;
     }
     let advice = if key == OFFSET_FILE {

@@ -162,7 +162,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_name_and_config_come_back(
+        fn any_name_and_config_round_trip(
             name in "[a-c0-9: -]{0,8}|.{0,8}",
             config in prop::collection::btree_map(".{0,6}", ".{0,6}", 0..4),
             number in 0..=i32::MAX.unsigned_abs(),

@@ -191,7 +191,7 @@ mod tests {
     proptest! {
         /// Each step writes a connector, or a set of task configs of which only a part may arrive.
         #[test]
-        fn compaction_never_mixes_two_sets_and_loses_one_only_when_it_will_be_stored_again(
+        fn compaction_never_mixes_task_config_sets_and_lost_sets_are_rewritten(
             steps in prop::collection::vec((any::<bool>(), 0..4_usize, 0..8_usize), 1..12),
         ) {
             let mut log = TestLog::default();

@@ -25,7 +25,7 @@ use super::topic::InternalTopic;
 const TRANSACTIONAL: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "true"), ("transaction.timeout.ms", "10000")];
 
 /// An event that the worker handles once. Records written before its start raise none.
-pub enum Notice {
+pub enum ConfigEvent {
     Restart(RestartRequest),
     LogLevel {
         logger: String,
@@ -37,21 +37,21 @@ pub enum Notice {
 
 struct Reader {
     state: watch::Sender<Arc<ConfigState>>,
-    notices: mpsc::UnboundedSender<Notice>,
+    notices: mpsc::UnboundedSender<ConfigEvent>,
     has_caught_up: AtomicBool,
 }
 
 impl Reader {
     fn apply(&self, state: &mut ConfigState, revision: Revision, record: ConfigRecord) {
         match record.clone() {
-            ConfigRecord::Restart(request) => self.notify(Notice::Restart(request)),
-            ConfigRecord::LogLevel { logger, level } => self.notify(Notice::LogLevel { logger, level }),
+            ConfigRecord::Restart(request) => self.notify(ConfigEvent::Restart(request)),
+            ConfigRecord::LogLevel { logger, level } => self.notify(ConfigEvent::LogLevel { logger, level }),
             _ => {}
         }
         state.apply(revision, record);
     }
 
-    fn notify(&self, notice: Notice) {
+    fn notify(&self, notice: ConfigEvent) {
         if self.has_caught_up.load(Ordering::Acquire) {
             let _ = self.notices.send(notice);
         }
@@ -59,7 +59,7 @@ impl Reader {
 
     fn read(&self, state: &mut ConfigState, record: &ConsumerRecord) {
         if record.offset < state.revision {
-            return self.notify(Notice::LostRecords);
+            return self.notify(ConfigEvent::LostRecords);
         }
         let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
         let value = record.value.as_deref().map_or(Ok(Value::Null), serde_json::from_slice);
@@ -91,7 +91,7 @@ pub struct ConfigStore {
 }
 
 impl ConfigStore {
-    pub fn in_memory(notices: mpsc::UnboundedSender<Notice>) -> ConfigStore {
+    pub fn in_memory(notices: mpsc::UnboundedSender<ConfigEvent>) -> ConfigStore {
         let reader = Arc::new(Reader { state: watch::Sender::default(), notices, has_caught_up: AtomicBool::new(true) });
         ConfigStore { reader, topic: None, claim: Arc::default() }
     }
@@ -102,7 +102,7 @@ impl ConfigStore {
         topic: &InternalTopic,
         clients: &LogClients,
         transactional_id: Option<&str>,
-        notices: mpsc::UnboundedSender<Notice>,
+        notices: mpsc::UnboundedSender<ConfigEvent>,
     ) -> Result<ConfigStore> {
         let of_leader =
             |(id, properties)| config_with(ClientKind::Producer, properties, &[TRANSACTIONAL, &[("transactional.id", id)]].concat());

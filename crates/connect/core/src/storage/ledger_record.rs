@@ -15,7 +15,7 @@ pub struct EntryKey {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sighting {
+pub struct Occurrence {
     /// `None` for a condition that a check has found.
     pub offset: Option<String>,
     /// Milliseconds since the epoch.
@@ -25,11 +25,11 @@ pub struct Sighting {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub problem: String,
-    pub cure: String,
+    pub suggested_fix: String,
     /// Zero for a condition that a check has found.
     pub count: u64,
-    pub first: Sighting,
-    pub last: Sighting,
+    pub first: Occurrence,
+    pub last: Occurrence,
 }
 
 impl Entry {
@@ -44,7 +44,7 @@ impl Entry {
             self.first = other.first;
         }
         if other.last.timestamp >= self.last.timestamp {
-            (self.problem, self.cure) = (other.problem, other.cure);
+            (self.problem, self.suggested_fix) = (other.problem, other.suggested_fix);
             if other.count > 0 {
                 self.last = other.last;
             }
@@ -53,15 +53,15 @@ impl Entry {
     }
 
     pub fn to_json(&self) -> Value {
-        let sighting = |it: &Sighting| json!({"offset": it.offset, "timestamp": it.timestamp});
-        json!({"problem": self.problem, "cure": self.cure, "count": self.count, "first": sighting(&self.first), "last": sighting(&self.last)})
+        let sighting = |it: &Occurrence| json!({"offset": it.offset, "timestamp": it.timestamp});
+        json!({"problem": self.problem, "cure": self.suggested_fix, "count": self.count, "first": sighting(&self.first), "last": sighting(&self.last)})
     }
 
     pub(super) fn from_json(json: &Value) -> Option<Entry> {
-        let sighting = |it: &Value| Some(Sighting { offset: text(&it["offset"]), timestamp: it["timestamp"].as_i64()? });
+        let sighting = |it: &Value| Some(Occurrence { offset: text(&it["offset"]), timestamp: it["timestamp"].as_i64()? });
         Some(Entry {
             problem: text(&json["problem"])?,
-            cure: text(&json["cure"])?,
+            suggested_fix: text(&json["cure"])?,
             count: json["count"].as_u64()?,
             first: sighting(&json["first"])?,
             last: sighting(&json["last"])?,
@@ -137,12 +137,12 @@ mod tests {
     use super::*;
 
     fn entry(count: u64, timestamp: i64) -> Entry {
-        let sighting = Sighting { offset: (count > 0).then(|| format!("t-0@{timestamp}")), timestamp };
-        Entry { problem: format!("seen at {timestamp}"), cure: String::new(), count, first: sighting.clone(), last: sighting }
+        let sighting = Occurrence { offset: (count > 0).then(|| format!("t-0@{timestamp}")), timestamp };
+        Entry { problem: format!("seen at {timestamp}"), suggested_fix: String::new(), count, first: sighting.clone(), last: sighting }
     }
 
     #[test]
-    fn cases_add_up_in_either_order() {
+    fn merging_entries_is_commutative() {
         for (mut sum, other) in [(entry(2, 10), entry(3, 20)), (entry(3, 20), entry(2, 10))] {
             sum.add(other);
             assert_eq!(sum, Entry { count: 5, first: entry(2, 10).first, ..entry(3, 20) });

@@ -27,7 +27,7 @@ use super::topic::InternalTopic;
 /// when it only passes a transaction marker.
 const WATCHED_POLL: Duration = Duration::from_millis(5);
 const IDLE_POLL: Duration = Duration::from_secs(60);
-const ERROR_PAUSE: Duration = Duration::from_secs(1);
+const ERROR_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Must be below the herder's 30-second read timeout, which equals the client's default. The client
 /// looks for a frozen leader's replacement only after a request times out.
@@ -236,7 +236,7 @@ async fn follow(topic: String, consumer: Consumer, partitions: Vec<TopicPartitio
                     warn!("{error}");
                     shared.progress.send_modify(|progress| progress.refusal = Some(error));
                 }
-                sleep(ERROR_PAUSE).await;
+                sleep(ERROR_BACKOFF).await;
             }
         }
     }

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn another_file_is_left_as_it_is() {
+    fn an_unrecognized_file_is_not_overwritten() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("notes");
         fs::write(&path, "my notes").expect("written");

@@ -17,11 +17,11 @@ mod topic;
 
 pub use self::config_record::{ConfigRecord, RestartRequest, SessionKey, properties};
 pub use self::config_state::{ConfigState, Revision, StoredConnector};
-pub use self::config_store::{ConfigStore, Notice, Writer};
+pub use self::config_store::{ConfigStore, ConfigEvent, Writer};
 pub use self::failure::failure;
 pub use self::java_map::{Entries, fuzz_map};
 pub use self::job::{Job, Jobs};
-pub use self::ledger_record::{Entry, EntryKey, Sighting, Snapshot, SnapshotState};
+pub use self::ledger_record::{Entry, EntryKey, Occurrence, Snapshot, SnapshotState};
 pub use self::log::{LogClients, TopicLog, keyed};
 pub use self::map_file::MapFile;
 pub use self::status_record::{Discovery, LastError, State, Status, StatusRecord};

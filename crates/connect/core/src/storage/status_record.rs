@@ -156,7 +156,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::storage::ledger_record::{Sighting, SnapshotState};
+    use crate::storage::ledger_record::{Occurrence, SnapshotState};
 
     #[test]
     fn records_have_the_bytes_that_java_writes() {
@@ -174,10 +174,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_name_and_error_come_back(connector in "[a0-9:-]{0,8}|:connector-.{0,4}", task in prop::option::of(0..99_u32), text in ".{0,9}") {
-            let (seen, note) = (Sighting { offset: Some(text.clone()), timestamp: 1 }, Sighting { offset: None, timestamp: 2 });
+        fn any_name_and_error_round_trip(connector in "[a0-9:-]{0,8}|:connector-.{0,4}", task in prop::option::of(0..99_u32), text in ".{0,9}") {
+            let (seen, note) = (Occurrence { offset: Some(text.clone()), timestamp: 1 }, Occurrence { offset: None, timestamp: 2 });
             let key = EntryKey { table: text.clone(), column: task.map(|_| text.clone()), kind: "a-b".to_owned(), task };
-            let entry = Entry { problem: text.clone(), cure: text.clone(), count: u64::MAX, first: seen, last: note };
+            let entry = Entry { problem: text.clone(), suggested_fix: text.clone(), count: u64::MAX, first: seen, last: note };
             let entry = StatusRecord::Entry(connector.clone(), key, task.map(|_| entry));
             let (state, error) = (SnapshotState::Failed, Some(text.clone()));
             let snapshot = Snapshot { table: text.clone(), state, rows: 3, error, timestamp: 4, is_signal: true };

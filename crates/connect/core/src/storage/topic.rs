@@ -7,7 +7,7 @@ use ottla_client::admin::{ConfigResource, NewTopic};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::{ClientError, ErrorCode};
 use ottla_connect_api::{ConnectError, Properties, Result};
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use tracing::{info, warn};
 
 use super::failure::failure;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use ottla_connect_core::storage::Revision;
 
-struct OfTasks {
+struct TaskSecrets {
     tasks_revision: Revision,
     /// `None` if the secrets could not be read.
     fingerprint: Option<u64>,
@@ -16,7 +16,7 @@ struct OfTasks {
 
 #[derive(Default)]
 pub(super) struct AppliedSecrets {
-    of_tasks: BTreeMap<String, OfTasks>,
+    of_tasks: BTreeMap<String, TaskSecrets>,
     /// The revision and the fingerprint with which each connector last started here.
     of_connectors: BTreeMap<String, (Revision, u64)>,
 }
@@ -34,7 +34,7 @@ impl AppliedSecrets {
 
     /// Records the tasks' secrets fingerprint. A change detected in the meantime is kept.
     pub(super) fn note(&mut self, name: &str, tasks_revision: Revision, fingerprint: Option<u64>) {
-        self.of_tasks.entry(name.to_owned()).or_insert(OfTasks { tasks_revision, fingerprint, have_changed: false });
+        self.of_tasks.entry(name.to_owned()).or_insert(TaskSecrets { tasks_revision, fingerprint, have_changed: false });
     }
 
     /// Compares the secrets with which a connector starts to those of its tasks.
@@ -45,7 +45,7 @@ impl AppliedSecrets {
         let previous = self.of_connectors.insert(name.to_owned(), (revision, fingerprint)).filter(|(of, _)| *of == revision);
         let noted = self.of_tasks.get(name).filter(|noted| noted.tasks_revision == tasks_revision).and_then(|noted| noted.fingerprint);
         if previous.map(|(_, previous)| previous).into_iter().chain(noted).any(|older| older != fingerprint) {
-            self.of_tasks.insert(name.to_owned(), OfTasks { tasks_revision, fingerprint: noted, have_changed: true });
+            self.of_tasks.insert(name.to_owned(), TaskSecrets { tasks_revision, fingerprint: noted, have_changed: true });
         }
     }
 

@@ -15,16 +15,16 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::Herder;
-use super::answers::ConnectorInfo;
-use super::core::{Core, PATIENCE, too_slow};
+use super::responses::ConnectorInfo;
+use super::core::{Core, CONFIG_TIMEOUT, timeout_error};
 use super::error::{HerderError, Result};
-use super::leader::{Change, rebalancing};
+use super::leader::{ConfigChange, rebalancing};
 use super::leader_client::{LeaderCall, Signature};
 
 /// The group's protocol has 32,767 bytes for a name, and the ids of clients contain it.
 const MAX_NAME_BYTES: usize = 10_000;
 /// How long a response waits for the change to appear in the statuses. The change applies anyway.
-const SHOWN_WITHIN: Duration = Duration::from_secs(1);
+const STATUS_WAIT: Duration = Duration::from_secs(1);
 
 /// Computes a connector's new config from its current one.
 type Edit<'a> = &'a (dyn Fn(Option<&Properties>) -> Result<Properties> + Sync);
@@ -63,7 +63,7 @@ impl Core {
             false => ConfigRecord::Connector(name.to_owned(), Some(config.clone())),
         };
         change.write(vec![state, vec![record]]).await?;
-        let _ = timeout(SHOWN_WITHIN, self.shown(name)).await;
+        let _ = timeout(STATUS_WAIT, self.shown(name)).await;
         // As in Java, only a standalone worker answers with the tasks of the new config.
         let counted = if self.cluster.is_some() { stored.clone() } else { self.configs.snapshot().connectors.get(name).cloned() };
         let task_count = counted.map_or(0, |connector| connector.task_count());
@@ -112,7 +112,7 @@ impl Core {
 
     /// Writes a config record that does not require leadership.
     async fn announce(&self, record: ConfigRecord) -> Result<()> {
-        Ok(timeout(PATIENCE, self.configs.write(vec![record])).await.map_err(|_| too_slow(PATIENCE))??)
+        Ok(timeout(CONFIG_TIMEOUT, self.configs.write(vec![record])).await.map_err(|_| timeout_error(CONFIG_TIMEOUT))??)
     }
 
     async fn stop_connector(self: &Arc<Core>, name: &str) -> Result<()> {
@@ -130,7 +130,7 @@ impl Core {
     }
 
     async fn stopped_connector(&self, name: &str) -> Result<Arc<StoredConnector>> {
-        let Change { configs, .. } = self.begin_change("Only the leader can process external offsets modification requests").await?;
+        let ConfigChange { configs, .. } = self.begin_change("Only the leader can process external offsets modification requests").await?;
         let connector = configs.connectors.get(name).ok_or_else(|| HerderError::connector_not_found(name))?;
         if configs.target_state(name) != TargetState::Stopped || !connector.tasks.is_empty() {
             return Err(HerderError::BadRequest(format!(
@@ -207,7 +207,7 @@ impl Herder {
         self.require_setting("topic.tracking.allow.reset", "Topic tracking reset is disabled.")?;
         let core = self.core().await?;
         core.statuses.reset_topics(name);
-        let _ = timeout(SHOWN_WITHIN, core.statuses.flush()).await;
+        let _ = timeout(STATUS_WAIT, core.statuses.flush()).await;
         Ok(())
     }
 
@@ -219,7 +219,7 @@ impl Herder {
         core.settle(&|job| job.connector == name).await;
         let (mut membership, tasks) = (core.membership.subscribe(), Job::task(name, 0)..=Job::task(name, u32::MAX));
         let released = membership.wait_for(|group| group.owners.range(tasks.clone()).next().is_none());
-        timeout(PATIENCE, released).await.map(drop).map_err(|_| rebalancing())?;
+        timeout(CONFIG_TIMEOUT, released).await.map(drop).map_err(|_| rebalancing())?;
         if self.config.exactly_once() && core.is_source(&connector) {
             core.fence_zombies(name).await?;
         }

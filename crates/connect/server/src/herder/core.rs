@@ -11,22 +11,22 @@ use tokio::time::timeout;
 
 use super::error::{HerderError, Result};
 use super::membership::Membership;
-use super::reports::Reports;
+use super::reports::StatusReporter;
 use super::schedule::Schedule;
-use super::settings::{ClusterSettings, Surroundings};
+use super::settings::{ClusterSettings, HerderContext};
 
 /// The timeout for config topic reads and writes, and for waiting out a rebalance.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const CONFIG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Lock order: borrow `schedule` before the other fields, never after them.
 pub(super) struct Core {
-    pub(super) surroundings: Arc<Surroundings>,
+    pub(super) context: Arc<HerderContext>,
     /// `None` in standalone mode.
     pub(super) cluster: Option<Arc<ClusterSettings>>,
     pub(super) worker: Arc<Worker>,
     pub(super) configs: Arc<ConfigStore>,
     pub(super) statuses: Arc<StatusStore>,
-    pub(super) reports: Arc<Reports>,
+    pub(super) reports: Arc<StatusReporter>,
     pub(super) schedule: watch::Sender<Schedule>,
     pub(super) membership: watch::Sender<Membership>,
     /// A lock for each connector whose tasks are being fenced.
@@ -36,10 +36,10 @@ pub(super) struct Core {
 impl Core {
     /// Reads to the end of the config topic and returns the configs.
     pub(super) async fn latest_configs(&self, limit: Duration) -> Result<Arc<ConfigState>> {
-        Ok(timeout(limit, self.configs.refresh()).await.map_err(|_| too_slow(limit))??)
+        Ok(timeout(limit, self.configs.refresh()).await.map_err(|_| timeout_error(limit))??)
     }
 }
 
-pub(super) fn too_slow(limit: Duration) -> HerderError {
+pub(super) fn timeout_error(limit: Duration) -> HerderError {
     HerderError::Failed(format!("the config topic was not available within {} ms; check the brokers", limit.as_millis()))
 }

@@ -18,13 +18,13 @@ use ottla_connect_worker::SourceGate;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-use super::core::{Core, PATIENCE};
+use super::core::{Core, CONFIG_TIMEOUT};
 use super::error::{HerderError, Result};
 use super::leader_client::LeaderCall;
 
 const ONLY_THE_LEADER: &str = "Only the leader may perform zombie fencing.";
 /// A task's retry backoffs, in total long enough to cover a leader change.
-const PAUSES_MS: [u64; 5] = [100, 400, 1500, 4000, 8000];
+const BACKOFFS_MS: [u64; 5] = [100, 400, 1500, 4000, 8000];
 
 fn is_fenced(configs: &ConfigState, name: &str, tasks_revision: Revision) -> bool {
     configs.fenced.get(name).map_or(0, |fenced| fenced.revision) >= tasks_revision
@@ -71,20 +71,20 @@ impl Core {
 }
 
 /// The fencing checks for a task started with the configs of `revision`.
-pub(super) struct Gate {
+pub(super) struct FencingGate {
     core: Arc<Core>,
     job: Job,
     revision: Revision,
 }
 
-impl Gate {
-    pub(super) fn new(core: &Arc<Core>, job: Job, revision: Revision) -> Gate {
-        Gate { core: Arc::clone(core), job, revision }
+impl FencingGate {
+    pub(super) fn new(core: &Arc<Core>, job: Job, revision: Revision) -> FencingGate {
+        FencingGate { core: Arc::clone(core), job, revision }
     }
 
     /// Returns the latest configs, if the task may still run here.
     async fn check(&self) -> Result<Arc<ConfigState>, ConnectError> {
-        let configs = self.core.latest_configs(PATIENCE).await.map_err(ConnectError::retriable)?;
+        let configs = self.core.latest_configs(CONFIG_TIMEOUT).await.map_err(ConnectError::retriable)?;
         let cannot = format!("Cannot start source task {}", self.job);
         if configs.revision_of(&self.job) != Some(self.revision) {
             return Err(ConnectError::config(format!("{cannot} as the connector has already generated a new set of task configs")));
@@ -102,9 +102,9 @@ impl Gate {
 }
 
 #[async_trait]
-impl SourceGate for Gate {
+impl SourceGate for FencingGate {
     async fn fence_zombies(&self) -> Result<(), ConnectError> {
-        let (name, mut pauses) = (&self.job.connector, PAUSES_MS.into_iter());
+        let (name, mut pauses) = (&self.job.connector, BACKOFFS_MS.into_iter());
         // The check also keeps a zombie from starting a producer, which would fence its successor.
         while !is_fenced(&*self.check().await?, name, self.revision) {
             let fenced = match self.core.fence_zombies(name).await {

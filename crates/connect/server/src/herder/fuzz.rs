@@ -37,7 +37,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_order_of_records_and_no_bytes_break_a_reader(
+        fn arbitrary_records_and_bytes_never_panic(
             records in prop::collection::vec((KEY, prop::option::of(VALUE)), 0..12),
             bytes in prop::collection::vec(prop::sample::select(&[0_u8, 0, 0, 0, 1, 2, 255][..]), 0..48),
         ) {

@@ -12,21 +12,21 @@ use ottla_connect_rest::bodies::TargetState;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::time::timeout;
 
-use super::core::{Core, PATIENCE, too_slow};
+use super::core::{Core, CONFIG_TIMEOUT, timeout_error};
 use super::error::{HerderError, Result};
 use super::leader_client::{LeaderCall, LeaderRequest};
 use super::membership::{Leader, Membership};
 
 /// The leader's config write lock. While it is held, only target states can change.
-pub(super) struct Change {
+pub(super) struct ConfigChange {
     writer: Writer,
     pub(super) configs: Arc<ConfigState>,
 }
 
-impl Change {
+impl ConfigChange {
     /// Writes each batch after the previous one is acknowledged, and reads them back.
     pub(super) async fn write(self, batches: Vec<Vec<ConfigRecord>>) -> Result<()> {
-        Ok(timeout(PATIENCE, self.writer.write(batches)).await.map_err(|_| too_slow(PATIENCE))??)
+        Ok(timeout(CONFIG_TIMEOUT, self.writer.write(batches)).await.map_err(|_| timeout_error(CONFIG_TIMEOUT))??)
     }
 }
 
@@ -34,7 +34,7 @@ impl Core {
     /// Succeeds on the leader. A follower awaits any rebalance, then returns a forward error.
     pub(super) async fn require_leader(&self, reason: &'static str) -> Result<()> {
         let is_known = |group: &Membership| group.term().is_some() || (group.is_member() && !group.is_rebalancing);
-        let _ = timeout(PATIENCE, self.membership.subscribe().wait_for(is_known)).await;
+        let _ = timeout(CONFIG_TIMEOUT, self.membership.subscribe().wait_for(is_known)).await;
         let group = self.membership.borrow();
         match &group.leader {
             Leader::This { .. } if is_known(&group) => Ok(()),
@@ -45,7 +45,7 @@ impl Core {
     }
 
     /// Takes the config write lock. Fails like [`Core::require_leader`].
-    pub(super) async fn begin_change(&self, reason: &'static str) -> Result<Change> {
+    pub(super) async fn begin_change(&self, reason: &'static str) -> Result<ConfigChange> {
         self.require_leader(reason).await?;
         let claiming = async {
             let mut writer = self.configs.writer().await;
@@ -53,9 +53,9 @@ impl Core {
             let configs = writer.claim(term).await?;
             // Leadership may have been lost while claiming the writer.
             let still_leads = self.membership.borrow().term() == Some(term);
-            if still_leads { Ok(Change { writer, configs }) } else { Err(rebalancing()) }
+            if still_leads { Ok(ConfigChange { writer, configs }) } else { Err(rebalancing()) }
         };
-        timeout(PATIENCE, claiming).await.map_err(|_| too_slow(PATIENCE))?
+        timeout(CONFIG_TIMEOUT, claiming).await.map_err(|_| timeout_error(CONFIG_TIMEOUT))?
     }
 
     pub(super) async fn write_task_configs(&self, name: &str, configs: &[Properties]) -> Result<()> {
@@ -73,14 +73,14 @@ impl Core {
 
     /// Asks the leader at `url`, and reads what it has written.
     pub(super) async fn call_leader(&self, url: &str, call: LeaderCall, connector: &str, body: Bytes) -> Result<()> {
-        let (Some(client), Some(cluster)) = (&self.surroundings.leader_client, &self.cluster) else {
+        let (Some(client), Some(cluster)) = (&self.context.leader_client, &self.cluster) else {
             let text = "this worker has no way to reach the leader; give MirrorMaker dedicated.mode.enable.internal.rest=true";
             return Err(HerderError::Failed(text.to_owned()));
         };
         // The leader may just have written a new key.
-        let signature = self.latest_configs(PATIENCE).await?.session_key.as_ref().map(|key| cluster.signing.sign(key, &body));
+        let signature = self.latest_configs(CONFIG_TIMEOUT).await?.session_key.as_ref().map(|key| cluster.signing.sign(key, &body));
         let sent = client.send(LeaderRequest { leader_url: url, call, connector, body, signature }).await;
-        self.latest_configs(PATIENCE).await?;
+        self.latest_configs(CONFIG_TIMEOUT).await?;
         sent.map_err(|error| HerderError::Failed(format!("the request to the leader at {url} has failed: {error}")))
     }
 

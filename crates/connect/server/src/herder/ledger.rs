@@ -8,7 +8,7 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::time::timeout;
 
 use super::Herder;
-use super::core::{Core, PATIENCE};
+use super::core::{Core, CONFIG_TIMEOUT};
 use super::error::{HerderError, Result};
 
 /// The maximum number of pending snapshots per connector.
@@ -18,7 +18,7 @@ const MAX_TABLE_BYTES: usize = 1000;
 impl Core {
     async fn store(&self, records: &[StatusRecord]) -> Result<()> {
         let away = |_| HerderError::Failed("timed out writing to the status topic; check the brokers".to_owned());
-        Ok(timeout(PATIENCE, self.statuses.store(records)).await.map_err(away)??)
+        Ok(timeout(CONFIG_TIMEOUT, self.statuses.store(records)).await.map_err(away)??)
     }
 
     pub(super) async fn forget_ledger(&self, name: &str) -> Result<()> {

@@ -6,7 +6,7 @@
 //!
 //! Source: `AbstractHerder`, `StandaloneHerder`, `DistributedHerder`.
 
-mod answers;
+mod responses;
 mod applied_secrets;
 mod changes;
 mod core;
@@ -18,7 +18,7 @@ mod handover;
 mod leader;
 mod leader_client;
 mod ledger;
-mod life;
+mod lifecycle;
 mod membership;
 mod queries;
 mod reports;
@@ -29,20 +29,20 @@ mod settings;
 mod signing;
 #[cfg(test)]
 mod sim;
-mod upkeep;
+mod reconcile;
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-pub(crate) use self::answers::{ConnectorInfo, ConnectorStateInfo, Health};
+pub(crate) use self::responses::{ConnectorInfo, ConnectorStateInfo, Health};
 use self::core::Core;
 pub(crate) use self::error::HerderError;
 pub use self::fuzz::fuzz;
 pub(crate) use self::leader_client::{LeaderCall, LeaderClient, LeaderRequest, Signature};
 use self::membership::Leader;
 use self::settings::ClusterSettings;
-pub(crate) use self::settings::{NO_URL, SetLogLevel, Surroundings};
+pub(crate) use self::settings::{NO_URL, SetLogLevel, HerderContext};
 use ottla_connect_core::config::WorkerConfig;
 use ottla_connect_core::plugins::Plugins;
 
@@ -58,7 +58,7 @@ enum Phase {
 pub(crate) struct Herder {
     config: Arc<WorkerConfig>,
     plugins: Arc<Plugins>,
-    surroundings: Arc<Surroundings>,
+    context: Arc<HerderContext>,
     /// `None` in standalone mode.
     cluster: Option<Arc<ClusterSettings>>,
     phase: watch::Sender<Phase>,
@@ -66,24 +66,24 @@ pub(crate) struct Herder {
 
 impl Herder {
     /// Returns at once; [`Herder::run`] does the work.
-    pub(crate) fn standalone(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, surroundings: Surroundings) -> Arc<Herder> {
-        Herder::new(config, plugins, surroundings, None)
+    pub(crate) fn standalone(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, context: HerderContext) -> Arc<Herder> {
+        Herder::new(config, plugins, context, None)
     }
 
     /// As [`Herder::standalone`]. It fails if the keys of the worker's config contradict each other.
-    pub(crate) fn distributed(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, surroundings: Surroundings) -> anyhow::Result<Arc<Herder>> {
+    pub(crate) fn distributed(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, context: HerderContext) -> anyhow::Result<Arc<Herder>> {
         let cluster = Arc::new(ClusterSettings::new(&config)?);
-        Ok(Herder::new(config, plugins, surroundings, Some(cluster)))
+        Ok(Herder::new(config, plugins, context, Some(cluster)))
     }
 
     fn new(
         config: Arc<WorkerConfig>,
         plugins: Arc<Plugins>,
-        surroundings: Surroundings,
+        context: HerderContext,
         cluster: Option<Arc<ClusterSettings>>,
     ) -> Arc<Herder> {
         let phase = watch::Sender::new(Phase::Starting("this worker is reading its configs and offsets".to_owned()));
-        Arc::new(Herder { config, plugins, surroundings: Arc::new(surroundings), cluster, phase })
+        Arc::new(Herder { config, plugins, context: Arc::new(context), cluster, phase })
     }
 
     async fn core(&self) -> error::Result<Arc<Core>> {

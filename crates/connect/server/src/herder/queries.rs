@@ -13,7 +13,7 @@ use ottla_connect_core::storage::{ConfigState, Job, Status, StoredConnector};
 use ottla_connect_worker::{Counts, TaskId};
 
 use super::Herder;
-use super::answers::{ConnectorInfo, ConnectorStateInfo};
+use super::responses::{ConnectorInfo, ConnectorStateInfo};
 use super::core::Core;
 use super::error::{HerderError, Result};
 
@@ -90,7 +90,7 @@ impl Herder {
         let Some(core) = self.started() else { return Vec::new() };
         let configs = core.configs.snapshot();
         let all = configs.connectors.keys().filter_map(|name| core.connector_status(&configs, name));
-        all.map(|info| if info.connector.worker_id == self.surroundings.worker_id { core.with_ledger(info) } else { info }).collect()
+        all.map(|info| if info.connector.worker_id == self.context.worker_id { core.with_ledger(info) } else { info }).collect()
     }
 
     pub(crate) fn task_counts(&self) -> BTreeMap<TaskId, Arc<Counts>> {
@@ -103,7 +103,7 @@ impl Herder {
     }
 
     pub(crate) fn worker_id(&self) -> &str {
-        &self.surroundings.worker_id
+        &self.context.worker_id
     }
 
     pub(crate) async fn task_status(&self, name: &str, task: u32) -> Result<Status> {

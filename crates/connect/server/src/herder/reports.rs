@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use super::applied_secrets::AppliedSecrets;
 use super::membership::Membership;
 
-pub(super) struct Reports {
+pub(super) struct StatusReporter {
     worker_id: String,
     configs: Arc<ConfigStore>,
     statuses: Arc<StatusStore>,
@@ -27,15 +27,15 @@ pub(super) struct Reports {
     applied_secrets: Mutex<AppliedSecrets>,
 }
 
-impl Reports {
+impl StatusReporter {
     pub(super) fn new(
         worker_id: String,
         configs: Arc<ConfigStore>,
         statuses: Arc<StatusStore>,
         membership: watch::Receiver<Membership>,
-    ) -> Reports {
+    ) -> StatusReporter {
         let (own, task_configs, applied_secrets) = Default::default();
-        Reports { worker_id, configs, statuses, membership, own, task_configs, applied_secrets }
+        StatusReporter { worker_id, configs, statuses, membership, own, task_configs, applied_secrets }
     }
 
     pub(super) fn applied_secrets(&self) -> MutexGuard<'_, AppliedSecrets> {
@@ -97,7 +97,7 @@ impl Reports {
     }
 }
 
-impl StatusListener for Reports {
+impl StatusListener for StatusReporter {
     fn on_connector(&self, connector: &str, report: Report) {
         if matches!(report.state, RunState::Unassigned | RunState::Paused | RunState::Stopped) {
             self.task_configs.send_if_modified(|configs| configs.remove(connector).is_some());

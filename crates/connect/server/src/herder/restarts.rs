@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_connect_core::storage::{ConfigRecord, Job, RestartRequest, State};
 
 use super::Herder;
-use super::answers::ConnectorStateInfo;
+use super::responses::ConnectorStateInfo;
 use super::core::Core;
 use super::error::{HerderError, Result};
 use super::leader::rebalancing;
@@ -43,7 +43,7 @@ impl Core {
         }
         self.require_leader(ONLY_THE_LEADER).await?;
         let url =
-            self.membership.borrow().owners.get(&job).filter(|url| **url != self.surroundings.url).cloned().ok_or_else(rebalancing)?;
+            self.membership.borrow().owners.get(&job).filter(|url| **url != self.context.url).cloned().ok_or_else(rebalancing)?;
         Err(HerderError::Forward { url, reason: "Cannot restart it since it is not assigned to this member" })
     }
 }

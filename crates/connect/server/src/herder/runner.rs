@@ -7,7 +7,7 @@ use ottla_connect_rest::bodies::TargetState;
 use ottla_connect_worker::{SourceGate, TaskId};
 
 use super::core::Core;
-use super::fencing::Gate;
+use super::fencing::FencingGate;
 use super::schedule::{Schedule, Step};
 
 impl Core {
@@ -36,7 +36,7 @@ impl Core {
         let connector = &configs.connectors[&job.connector];
         let Some(task) = job.task else { return self.worker.start_connector(&job.connector, connector.config.clone(), state) };
         let is_fenced = self.worker.config().exactly_once() && self.is_source(connector);
-        let gate = is_fenced.then(|| Arc::new(Gate::new(self, job.clone(), connector.tasks_revision)) as Arc<dyn SourceGate>);
+        let gate = is_fenced.then(|| Arc::new(FencingGate::new(self, job.clone(), connector.tasks_revision)) as Arc<dyn SourceGate>);
         let config = connector.tasks[task as usize].clone();
         self.worker.start_task(&TaskId::new(&job.connector, task), connector.config_of_tasks().clone(), config, state, gate);
     }
@@ -54,7 +54,7 @@ impl Core {
                     core.reports.restarting(&job);
                 }
                 if is_restarted || !core.configs.snapshot().connectors.contains_key(&job.connector) {
-                    core.worker.pardon(&job.connector);
+                    core.worker.clear_crashes(&job.connector);
                 }
             });
         });

@@ -24,7 +24,7 @@ pub(super) enum Step {
 }
 
 /// A job that the worker has been told to start.
-struct Slot {
+struct StartedJob {
     revision: Revision,
     target_state: TargetState,
     is_stopping: bool,
@@ -36,23 +36,23 @@ pub(super) struct Schedule {
     held: Option<Jobs>,
     /// The revision of the configs that the last assignment was made for.
     assigned_at: Revision,
-    slots: BTreeMap<Job, Slot>,
-    announced: Announced,
+    slots: BTreeMap<Job, StartedJob>,
+    announced: StartupConfigs,
 }
 
 /// Connector configs from the startup files that are not stored yet.
-pub(crate) type Announced = BTreeMap<String, Properties>;
+pub(crate) type StartupConfigs = BTreeMap<String, Properties>;
 
 impl Schedule {
     pub(super) fn standalone() -> Schedule {
-        Schedule { held: None, assigned_at: Revision::MAX, slots: BTreeMap::new(), announced: Announced::new() }
+        Schedule { held: None, assigned_at: Revision::MAX, slots: BTreeMap::new(), announced: StartupConfigs::new() }
     }
 
     pub(super) fn distributed() -> Schedule {
-        Schedule { held: Some(Jobs::new()), assigned_at: 0, slots: BTreeMap::new(), announced: Announced::new() }
+        Schedule { held: Some(Jobs::new()), assigned_at: 0, slots: BTreeMap::new(), announced: StartupConfigs::new() }
     }
 
-    pub(super) fn announce(&mut self, configs: Announced) {
+    pub(super) fn announce(&mut self, configs: StartupConfigs) {
         self.announced = configs;
     }
 
@@ -128,7 +128,7 @@ impl Schedule {
             let mut tasks = self.slots.range(Job::all_of(&job.connector)).filter(|(job, _)| job.task.is_some());
             if job.task.is_none() || (revision <= self.assigned_at && tasks.next().is_none_or(|(_, slot)| slot.revision == revision)) {
                 let slot =
-                    Slot { revision, target_state: first_state(&job, configs, &self.announced), is_stopping: false, must_restart: false };
+                    StartedJob { revision, target_state: first_state(&job, configs, &self.announced), is_stopping: false, must_restart: false };
                 self.slots.insert(job.clone(), slot);
                 steps.push(Step::Start(job));
             }
@@ -138,7 +138,7 @@ impl Schedule {
 }
 
 /// Returns the target state for a job that is not running yet.
-fn first_state(job: &Job, configs: &ConfigState, announced: &Announced) -> TargetState {
+fn first_state(job: &Job, configs: &ConfigState, announced: &StartupConfigs) -> TargetState {
     let is_replaced =
         configs.connectors.get(&job.connector).filter(|_| job.task.is_some()).is_some_and(|stored| {
             stored.has_outdated_tasks() || announced.get(&job.connector).is_some_and(|config| *config != stored.config)
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_takes_up_no_work_with_a_config_that_was_replaced() {
+    fn a_task_does_not_start_or_resume_with_a_stale_config() {
         let (mut log, mut schedule, task) = (TestLog::default(), Schedule::standalone(), Job::task("a", 0));
         let mut state_after = |schedule: &mut Schedule, records: Vec<ConfigRecord>| {
             log.append(records);

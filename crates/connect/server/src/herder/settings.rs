@@ -14,7 +14,7 @@ use ottla_connect_core::config::WorkerConfig;
 
 use super::group::protocol::Protocol;
 use super::leader_client::LeaderClient;
-use super::schedule::Announced;
+use super::schedule::StartupConfigs;
 use super::signing::Signing;
 
 /// What a worker without a port advertises, as in Java.
@@ -23,7 +23,7 @@ pub(crate) const NO_URL: &str = "NOTUSED";
 pub(crate) type SetLogLevel = Arc<dyn Fn(&str, &str) + Send + Sync>;
 
 /// The dependencies that the host program supplies to a herder.
-pub(crate) struct Surroundings {
+pub(crate) struct HerderContext {
     /// The id shown in statuses, such as `host:8083`.
     pub(crate) worker_id: String,
     /// The URL that the worker advertises, such as `http://host:8083/`.
@@ -33,7 +33,7 @@ pub(crate) struct Surroundings {
     pub(crate) leader_client: Option<Arc<dyn LeaderClient>>,
     pub(crate) set_log_level: SetLogLevel,
     /// Configs from the startup files. Tasks with other configs wait for `Herder::withdraw`.
-    pub(crate) announced: Announced,
+    pub(crate) announced: StartupConfigs,
 }
 
 pub(super) struct ClusterSettings {

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_holds_for_one_key_and_one_body() {
+    fn a_signature_is_valid_only_for_its_key_and_body() {
         let signing = signing(0);
         let (key, other) = (signing.new_key(0).unwrap(), signing.new_key(0).unwrap());
         let signature = Some(signing.sign(&key, b"[]"));

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn lines_lose_the_secrets_of_a_config() {
+    async fn secrets_are_redacted_in_log_lines() {
         let pairs = |text: &str| -> Properties {
             text.split(' ').filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
         };
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_cause_of_an_end_is_the_innermost_exception_of_the_last_error() {
+    async fn exit_cause_is_the_innermost_exception_of_the_last_error() {
         let output = b"ERROR Stopping\na.Outer: x\n\tat a.B\nCaused by: a.Inner: full\n\t... 3 more\n\nINFO bye\n\xff more";
         assert_eq!(copy(&output[..], Level::INFO, Arc::default()).await.as_deref(), Some("a.Inner: full"));
         assert_eq!(copy(&b"WARN slow\nreally"[..], Level::ERROR, Arc::default()).await, None);

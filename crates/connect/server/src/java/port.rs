@@ -49,7 +49,7 @@ fn conflict(mut body: Value) -> Value {
     body
 }
 
-pub(crate) struct Port {
+pub(crate) struct JavaClient {
     client: HttpClient,
     /// The worker URLs of one group, without trailing slashes.
     pub(super) urls: Vec<String>,
@@ -58,10 +58,10 @@ pub(crate) struct Port {
     authorization: Option<String>,
 }
 
-impl Port {
-    pub(super) fn new(urls: Vec<String>, tls: Option<ClientTls>, authorization: Option<String>) -> Port {
+impl JavaClient {
+    pub(super) fn new(urls: Vec<String>, tls: Option<ClientTls>, authorization: Option<String>) -> JavaClient {
         let limits = Limits { connect_timeout: Duration::from_secs(5), response_timeout: RESPONSE_TIMEOUT, ..Limits::default() };
-        Port { client: HttpClient::new(tls.map(Arc::new), limits), urls, first: AtomicUsize::new(0), authorization }
+        JavaClient { client: HttpClient::new(tls.map(Arc::new), limits), urls, first: AtomicUsize::new(0), authorization }
     }
 
     /// Rotates the URLs, so that a hung worker does not block the ones after it.

@@ -19,7 +19,7 @@ use tracing::{Level, warn};
 
 use super::keystore::{HOST, PASSWORD, new_key};
 use super::log::{self, LogSecrets};
-use super::port::Port;
+use super::port::JavaClient;
 use super::properties::file_text;
 use super::settings::ChildSettings;
 
@@ -36,9 +36,9 @@ const VARIABLES: [(&str, &str); 5] = [
     ("KAFKA_OPTS", ""),
 ];
 const LOG_VARIABLE: &str = "KAFKA_LOG4J_OPTS";
-const STOP_LIMIT: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A process that has left the group may hold the pipes open.
-const OUTPUT_LIMIT: Duration = Duration::from_secs(2);
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Dropping it kills the child.
 pub(super) struct Process {
@@ -48,19 +48,19 @@ pub(super) struct Process {
     guard_input: Option<ChildStdin>,
     /// The tasks that forward stdout and stderr.
     copiers: Vec<JoinHandle<Option<String>>>,
-    folder: Folder,
-    pub(super) port: Arc<Port>,
+    folder: PrivateDir,
+    pub(super) port: Arc<JavaClient>,
 }
 
 /// A folder that only this user can read. Dropping it removes it.
-struct Folder(PathBuf);
+struct PrivateDir(PathBuf);
 
-impl Folder {
-    fn new() -> anyhow::Result<Folder> {
+impl PrivateDir {
+    fn new() -> anyhow::Result<PrivateDir> {
         let unique = getrandom::u64().map_err(|error| anyhow!("cannot get random bytes: {error}"))?;
         let path = std::path::absolute(std::env::temp_dir().join(format!("ottla-connect-java-{unique:016x}")))?;
         DirBuilder::new().mode(0o700).create(&path).with_context(|| format!("cannot create {}", path.display()))?;
-        Ok(Folder(path))
+        Ok(PrivateDir(path))
     }
 
     fn write(&self, name: &str, content: &[u8]) -> anyhow::Result<PathBuf> {
@@ -70,7 +70,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for PrivateDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
@@ -78,7 +78,7 @@ impl Drop for Folder {
 
 impl Process {
     pub(super) fn start(settings: &ChildSettings, secrets: &Arc<LogSecrets>) -> anyhow::Result<Process> {
-        let (folder, (store, tls)) = (Folder::new()?, new_key()?);
+        let (folder, (store, tls)) = (PrivateDir::new()?, new_key()?);
         let mut guard = Command::new("/bin/sh");
         guard.args(["-c", GUARD, "ottla-java-guard"]).arg(&folder.0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut guard = guard.process_group(0).spawn().context("cannot run /bin/sh")?;
@@ -97,7 +97,7 @@ impl Process {
         // The JVM itself reports on either stream why it cannot start.
         copiers.extend(java.stdout.take().map(|output| tokio::spawn(log::copy(output, Level::ERROR, Arc::clone(secrets)))));
         copiers.extend(java.stderr.take().map(|output| tokio::spawn(log::copy(output, Level::ERROR, Arc::clone(secrets)))));
-        let port = Arc::new(Port::new(vec![url], Some(tls), None));
+        let port = Arc::new(JavaClient::new(vec![url], Some(tls), None));
         Ok(Process { java, guard_input: guard.stdin.take(), guard, copiers, folder, port })
     }
 
@@ -118,8 +118,8 @@ impl Process {
         if let Some(pid) = self.java.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)) {
             let _ = kill_process(pid, Signal::TERM);
         }
-        if timeout(STOP_LIMIT, self.java.wait()).await.is_err() {
-            warn!("Java's worker has not stopped within {} seconds, and is killed", STOP_LIMIT.as_secs());
+        if timeout(STOP_TIMEOUT, self.java.wait()).await.is_err() {
+            warn!("Java's worker has not stopped within {} seconds, and is killed", STOP_TIMEOUT.as_secs());
         }
         self.kill().await;
     }
@@ -132,7 +132,7 @@ impl Process {
         drop(self.folder);
         let mut cause = None;
         for copier in self.copiers {
-            cause = cause.or(timeout(OUTPUT_LIMIT, copier).await.ok().and_then(Result::ok).flatten());
+            cause = cause.or(timeout(OUTPUT_TIMEOUT, copier).await.ok().and_then(Result::ok).flatten());
         }
         cause
     }
@@ -151,7 +151,7 @@ fn worker_file(settings: &ChildSettings, url: &str, store: &Path) -> String {
     file_text(&properties)
 }
 
-fn options(folder: &Folder) -> anyhow::Result<Vec<String>> {
+fn options(folder: &PrivateDir) -> anyhow::Result<Vec<String>> {
     let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
     let mut options = log::OPTIONS.map(str::to_owned).to_vec();
     for (name, option, content) in log::CONFIGS.into_iter().filter(|_| variable(LOG_VARIABLE).is_none()) {

@@ -4,10 +4,10 @@ use std::fmt::Write;
 
 use anyhow::bail;
 use ottla_connect_api::Properties;
-use ottla_connect_core::config::{WorkerConfig, is_of_security};
+use ottla_connect_core::config::{WorkerConfig, is_security_key};
 
 /// The prefix of the properties that only Java's worker gets.
-pub(super) const OF_CHILD: &str = "java.worker.";
+pub(super) const CHILD_PREFIX: &str = "java.worker.";
 
 /// Prefixes of keys that cannot be overridden: security, listing and moves depend on them.
 const FIXED: [&str; 11] = [
@@ -35,7 +35,7 @@ pub(super) fn of_child(
     let (values, mut child) = (worker.values(), given.clone());
     child.retain(|key, _| !is_rest_key(key) && !["java.", "rest.", "listeners."].iter().any(|prefix| key.starts_with(prefix)));
     if !worker.like_kafka() {
-        share_login(&mut child);
+        share_credentials(&mut child);
     }
     let mut set = |key: &str, value: &str| child.insert(key.to_owned(), value.to_owned());
     set("group.id", &format!("{}-java", values.string("group.id")));
@@ -48,9 +48,9 @@ pub(super) fn of_child(
         // The topics exist already, and Java's default would need three brokers.
         set(&format!("{store}.storage.replication.factor"), "-1");
     }
-    for (key, value) in given.iter().filter_map(|(key, value)| Some((key.strip_prefix(OF_CHILD)?, value))) {
+    for (key, value) in given.iter().filter_map(|(key, value)| Some((key.strip_prefix(CHILD_PREFIX)?, value))) {
         if FIXED.iter().any(|fixed| key.starts_with(fixed)) {
-            bail!("{OF_CHILD}{key} cannot be set, because ottla chooses it; for a Java worker of your own, use java.url");
+            bail!("{CHILD_PREFIX}{key} cannot be set, because ottla chooses it; for a Java worker of your own, use java.url");
         }
         set(key, value);
     }
@@ -58,10 +58,10 @@ pub(super) fn of_child(
 }
 
 /// Passes the worker's TLS and credentials to Java task clients, as for native tasks.
-fn share_login(child: &mut Properties) {
-    let login: Vec<(String, String)> = child.clone().into_iter().filter(|(key, _)| is_of_security(key)).collect();
+fn share_credentials(child: &mut Properties) {
+    let login: Vec<(String, String)> = child.clone().into_iter().filter(|(key, _)| is_security_key(key)).collect();
     for prefix in ["producer.", "consumer."] {
-        let has_own = child.keys().filter_map(|key| key.strip_prefix(prefix)).any(|key| key == "bootstrap.servers" || is_of_security(key));
+        let has_own = child.keys().filter_map(|key| key.strip_prefix(prefix)).any(|key| key == "bootstrap.servers" || is_security_key(key));
         if !has_own {
             child.extend(login.iter().map(|(key, value)| (format!("{prefix}{key}"), value.clone())));
         }
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_child_shares_offsets_and_login_but_neither_group_nor_port() {
+    fn the_child_inherits_offsets_and_credentials_but_not_group_or_port() {
         let given = properties(
             "bootstrap.servers=b:1 key.converter=Json value.converter=Json group.id=g config.storage.topic=c offset.storage.topic=o \
              status.storage.topic=s listeners=http://:1 rest.port=1 security.protocol=SSL consumer.security.protocol=PLAINTEXT \
@@ -112,7 +112,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_properties_are_read_back(all in prop::collection::btree_map("[ #!=:a\\\\]{1,4}|.{1,4}", "[ \n\\\\u=]{0,4}|.{0,4}", 0..4)) {
+        fn properties_round_trip(all in prop::collection::btree_map("[ #!=:a\\\\]{1,4}|.{1,4}", "[ \n\\\\u=]{0,4}|.{0,4}", 0..4)) {
             let text = file_text(&all);
             prop_assert!(text.is_ascii());
             prop_assert_eq!(ottla_wire::common::properties::parse(&text).ok(), Some(all));

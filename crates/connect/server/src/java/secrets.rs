@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use ottla_connect_api::{Properties, Result};
-use ottla_connect_core::config::{JavaSecrets, WorkerConfig, lacking_plugins};
+use ottla_connect_core::config::{JavaSecrets, WorkerConfig, missing_plugins};
 use ottla_connect_core::plugins::Plugins;
 
 use super::settings::ChildSettings;
@@ -20,7 +20,7 @@ impl JavaWorkers {
     async fn passwords_in(&self, plugins: &Plugins, config: &Properties) -> Option<BTreeSet<String>> {
         // Java's connector may have more keys than one of the same name here.
         let mut all = self.passwords(config.get("connector.class")?).await?;
-        for (prefix, class) in lacking_plugins(plugins, config) {
+        for (prefix, class) in missing_plugins(plugins, config) {
             all.extend(self.passwords(&class).await?.iter().map(|key| format!("{prefix}{key}")));
         }
         Some(all)

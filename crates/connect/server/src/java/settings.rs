@@ -13,8 +13,8 @@ use ottla_connect_core::config::{Mode, WorkerConfig};
 use ottla_connect_core::storage::InternalTopic;
 use ottla_security::tls::ClientTls;
 
-use super::port::Port;
-use super::properties::{OF_CHILD, of_child};
+use super::port::JavaClient;
+use super::properties::{CHILD_PREFIX, of_child};
 
 const LIBS: &str = "java.kafka.libs";
 const URL: &str = "java.url";
@@ -40,14 +40,14 @@ fn text<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
 pub(crate) fn without_keys_of_child(given: &Properties) -> Properties {
     let mut own = given.clone();
     if text(given, LIBS).is_some() {
-        own.retain(|key, _| !key.starts_with("plugin.") && !key.starts_with(OF_CHILD));
+        own.retain(|key, _| !key.starts_with("plugin.") && !key.starts_with(CHILD_PREFIX));
     }
     own
 }
 
 pub(crate) enum JavaSettings {
     Child(Box<ChildSettings>),
-    Existing { port: Arc<Port>, group: Option<String> },
+    Existing { port: Arc<JavaClient>, group: Option<String> },
 }
 
 /// The worker that the leader starts.
@@ -84,7 +84,7 @@ impl JavaSettings {
     }
 }
 
-fn existing_port(properties: &Properties, urls: &str) -> anyhow::Result<Port> {
+fn existing_port(properties: &Properties, urls: &str) -> anyhow::Result<JavaClient> {
     ensure!(!urls.contains('@'), "{URL} has a login; give it with {USER} and {PASSWORD}");
     let urls: Vec<String> = urls.split(',').map(|url| url.trim().trim_end_matches('/').to_owned()).collect();
     let is_url = |url: &&String| url.parse().is_ok_and(|uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")));
@@ -100,7 +100,7 @@ fn existing_port(properties: &Properties, urls: &str) -> anyhow::Result<Port> {
     let of_tls: Vec<(String, String)> = of_tls.collect();
     ensure!(of_tls.is_empty() || urls.iter().all(|url| url.starts_with("https://")), "{TLS_PREFIX}* need a {URL} with https://");
     let tls = (!of_tls.is_empty()).then(|| ClientTls::new(&of_tls.into_iter().collect())).transpose();
-    Ok(Port::new(urls, tls.with_context(|| format!("{TLS_PREFIX}*"))?, authorization))
+    Ok(JavaClient::new(urls, tls.with_context(|| format!("{TLS_PREFIX}*"))?, authorization))
 }
 
 impl ChildSettings {
@@ -111,7 +111,7 @@ impl ChildSettings {
         );
         let [configs, statuses] = topics_of_child(worker);
         let properties = of_child(worker, given, is_rest_key, &configs.name, &statuses.name)?;
-        let overridden = given.keys().filter_map(|key| key.strip_prefix(OF_CHILD)).map(str::to_owned).collect();
+        let overridden = given.keys().filter_map(|key| key.strip_prefix(CHILD_PREFIX)).map(str::to_owned).collect();
         Ok(ChildSettings { class_path: class_path(libs)?, java: java()?, properties, configs, statuses, overridden })
     }
 }
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_cannot_work_stop_the_start() {
+    fn invalid_java_settings_fail_at_startup() {
         for (more, reason) in [
             ("java.kafka.libs=/ java.url=http://a", "remove one of them"),
             ("java.kafka.libs=src", "has no connect-runtime"),

@@ -17,22 +17,22 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
-use super::port::{Port, Unavailable};
+use super::port::{JavaClient, Unavailable};
 use super::process::Process;
 use super::settings::{ChildSettings, JavaSettings};
-use super::workers::{JavaWorkers, Link};
+use super::workers::{JavaWorkers, LinkState};
 use crate::herder::Herder;
 
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// The restart backoff resets after a run of this length.
 const STEADY_AFTER: Duration = Duration::from_secs(120);
 const START_POLL: Duration = Duration::from_millis(250);
 const POLL: Duration = Duration::from_secs(5);
 /// A reference may name a file whose read blocks.
-const SECRETS_LIMIT: Duration = Duration::from_secs(60);
+const SECRETS_TIMEOUT: Duration = Duration::from_secs(60);
 /// A child whose port is silent for this long is killed.
-const SILENCE_LIMIT: Duration = Duration::from_secs(300);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Returns after `stop`, when the child has ended.
 pub(crate) async fn supervise(
@@ -57,7 +57,7 @@ pub(crate) async fn supervise(
 }
 
 /// Warns if Java support is off but the group still has jar connectors, which it cannot list.
-pub(crate) async fn warn_of_left_connectors(worker: &WorkerConfig) -> Option<()> {
+pub(crate) async fn warn_of_orphaned_connectors(worker: &WorkerConfig) -> Option<()> {
     let topic = format!("{}-java", worker.internal_topic("config").name);
     let admin = Admin::connect(&client_config(ClientKind::Admin, &worker.client_properties(ClientKind::Admin)).ok()?).await.ok()?;
     let topics = admin.list_topics().await;
@@ -107,12 +107,12 @@ impl Supervisor<'_> {
             }
             self.stop("Java's worker runs beside the leader, which is another worker").await;
             herder.until_leader().await;
-            self.java.set_link(Link::Starting(Unavailable::starting()));
+            self.java.set_link(LinkState::Starting(Unavailable::starting()));
         }
     }
 
     async fn stop(&mut self, reason: &str) {
-        self.java.set_link(Link::Down(Unavailable(reason.to_owned())));
+        self.java.set_link(LinkState::Down(Unavailable(reason.to_owned())));
         if let Some(process) = self.process.take() {
             info!("stopping Java's worker");
             process.stop().await;
@@ -130,7 +130,7 @@ impl Supervisor<'_> {
                     self.java.set_configs(Err(reason));
                 }
             }
-            sleep(Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).pause(failures)).await;
+            sleep(Backoff::new(MIN_BACKOFF, MAX_BACKOFF).pause(failures)).await;
         }
     }
 
@@ -140,12 +140,12 @@ impl Supervisor<'_> {
             let began = Instant::now();
             let (what, had_started) = self.run_once(settings).await;
             failures = if had_started && began.elapsed() >= STEADY_AFTER { 0 } else { failures };
-            let pause = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).pause(failures);
+            let pause = Backoff::new(MIN_BACKOFF, MAX_BACKOFF).pause(failures);
             failures = failures.saturating_add(1);
             error!("Java's worker {what}; starting it again in {} ms", pause.as_millis());
             let reason = Unavailable(format!("Java's worker {what}; it is being started again"));
             self.java.count_failure();
-            self.java.set_link(if had_started { Link::Starting(reason) } else { Link::Down(reason) });
+            self.java.set_link(if had_started { LinkState::Starting(reason) } else { LinkState::Down(reason) });
             sleep(pause).await;
         }
     }
@@ -153,7 +153,7 @@ impl Supervisor<'_> {
     /// Runs the child once. Returns how it exited, and whether it ever responded.
     async fn run_once(&mut self, settings: &ChildSettings) -> (String, bool) {
         let (java, worker, plugins) = (self.java, self.worker, self.plugins);
-        let note_secrets = || timeout(SECRETS_LIMIT, java.note_stored(worker, plugins, settings));
+        let note_secrets = || timeout(SECRETS_TIMEOUT, java.note_stored(worker, plugins, settings));
         let _ = note_secrets().await;
         let process = match Process::start(settings, &java.log_secrets) {
             Ok(process) => self.process.insert(process),
@@ -166,10 +166,10 @@ impl Supervisor<'_> {
                 sleep(START_POLL).await;
             }
             had_started = true;
-            java.set_link(Link::Up(Arc::clone(&port)));
+            java.set_link(LinkState::Up(Arc::clone(&port)));
             info!("Java's worker is ready");
             let mut answered = Instant::now();
-            while answered.elapsed() < SILENCE_LIMIT {
+            while answered.elapsed() < LIVENESS_TIMEOUT {
                 if answers(java, &port).await {
                     let _ = note_secrets().await;
                     answered = Instant::now();
@@ -179,7 +179,7 @@ impl Supervisor<'_> {
         };
         let what = tokio::select! {
             what = process.ended() => what,
-            () = serving => format!("has not answered for {} seconds", SILENCE_LIMIT.as_secs()),
+            () = serving => format!("has not answered for {} seconds", LIVENESS_TIMEOUT.as_secs()),
         };
         let cause = match self.process.take() {
             Some(process) => process.kill().await,
@@ -193,7 +193,7 @@ impl Supervisor<'_> {
     }
 }
 
-async fn answers(java: &JavaWorkers, port: &Port) -> bool {
+async fn answers(java: &JavaWorkers, port: &JavaClient) -> bool {
     // `GET /` responds even while the worker waits for its brokers.
     java.poll().await.is_ok() || timeout(POLL, port.get("/")).await.is_ok_and(|root| root.is_ok())
 }

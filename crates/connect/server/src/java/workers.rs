@@ -18,23 +18,23 @@ use tokio::sync::{Mutex as TurnLock, OwnedMutexGuard, watch};
 use tokio::time::timeout;
 
 use super::log::LogSecrets;
-use super::port::{Port, Unavailable, is_addressable};
+use super::port::{JavaClient, Unavailable, is_addressable};
 use super::settings::{ChildSettings, JavaSettings};
 
 /// The read timeout. Short, because a read delays the listing of native connectors too.
-const READ_LIMIT: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// How long a change waits for a worker that is starting, or for the configs.
-const PATIENCE: Duration = Duration::from_secs(45);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(45);
 
 type Result<T, E = Unavailable> = std::result::Result<T, E>;
 type Connectors = BTreeMap<String, JavaConnector>;
 
 #[derive(Clone)]
-pub(super) enum Link {
+pub(super) enum LinkState {
     /// The worker is starting and should respond soon.
     Starting(Unavailable),
-    Up(Arc<Port>),
+    Up(Arc<JavaClient>),
     Down(Unavailable),
 }
 
@@ -59,7 +59,7 @@ impl JavaConnector {
 
 /// The latest responses of the Java workers.
 #[derive(Default)]
-struct Memory {
+struct CachedState {
     connectors: Option<Connectors>,
     plugins: Option<Value>,
     /// The password keys of each class.
@@ -71,10 +71,10 @@ struct Memory {
 
 pub(crate) struct JavaWorkers {
     pub(super) settings: JavaSettings,
-    link: watch::Sender<Link>,
+    link: watch::Sender<LinkState>,
     /// The config topic of a child's group. It is `None` before the first attempt to open it.
     configs: watch::Sender<Option<Result<Arc<ConfigStore>>>>,
-    memory: Mutex<Memory>,
+    memory: Mutex<CachedState>,
     pub(super) log_secrets: Arc<LogSecrets>,
     turns: Mutex<BTreeMap<String, Weak<TurnLock<()>>>>,
 }
@@ -82,8 +82,8 @@ pub(crate) struct JavaWorkers {
 impl JavaWorkers {
     pub(crate) fn new(settings: JavaSettings) -> JavaWorkers {
         let link = match &settings {
-            JavaSettings::Child(_) => Link::Starting(Unavailable::starting()),
-            JavaSettings::Existing { port, .. } => Link::Up(Arc::clone(port)),
+            JavaSettings::Child(_) => LinkState::Starting(Unavailable::starting()),
+            JavaSettings::Existing { port, .. } => LinkState::Up(Arc::clone(port)),
         };
         let (configs, memory, log_secrets, turns) = Default::default();
         JavaWorkers { settings, link: watch::Sender::new(link), configs, memory, log_secrets, turns }
@@ -126,7 +126,7 @@ impl JavaWorkers {
         Some(self.port().ok().filter(|_| self.is_child())?.urls.first()?.trim_start_matches("https://").to_owned())
     }
 
-    pub(super) fn set_link(&self, link: Link) {
+    pub(super) fn set_link(&self, link: LinkState) {
         self.link.send_replace(link);
         // The next run may have other jars.
         let mut memory = self.memory.lock();
@@ -159,38 +159,38 @@ impl JavaWorkers {
         turn.lock_owned().await
     }
 
-    fn port(&self) -> Result<Arc<Port>> {
+    fn port(&self) -> Result<Arc<JavaClient>> {
         match &*self.link.borrow() {
-            Link::Up(port) => Ok(Arc::clone(port)),
-            Link::Starting(reason) | Link::Down(reason) => Err(reason.clone()),
+            LinkState::Up(port) => Ok(Arc::clone(port)),
+            LinkState::Starting(reason) | LinkState::Down(reason) => Err(reason.clone()),
         }
     }
 
     /// Sends a user's request, first waiting for a starting child.
     pub(crate) async fn send(&self, method: &Method, target: &str, body: &Value) -> Result<(StatusCode, Value)> {
-        let _ = timeout(PATIENCE, self.link.subscribe().wait_for(|link| !matches!(link, Link::Starting(_)))).await;
+        let _ = timeout(CHANGE_TIMEOUT, self.link.subscribe().wait_for(|link| !matches!(link, LinkState::Starting(_)))).await;
         self.port()?.send(method, target, body).await
     }
 
     /// Sends a GET request with a short timeout.
     pub(crate) async fn read(&self, target: &str) -> Result<(StatusCode, Value)> {
-        self.quickly(self.port()?.send(&Method::GET, target, &Value::Null)).await
+        self.with_read_timeout(self.port()?.send(&Method::GET, target, &Value::Null)).await
     }
 
-    async fn quickly<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn with_read_timeout<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
         let is_silent = self.memory.lock().is_silent;
         if is_silent { Err(silent()) } else { self.within_limit(reading).await }
     }
 
     async fn within_limit<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
-        let answer = timeout(READ_LIMIT, reading).await;
+        let answer = timeout(READ_TIMEOUT, reading).await;
         self.memory.lock().is_silent = answer.is_err();
         answer.map_err(|_| silent())?
     }
 
     /// Refreshes the connector list, even after a timeout.
     pub(super) async fn poll(&self) -> Result<()> {
-        let result = self.within_limit(self.ask_for_connectors()).await;
+        let result = self.within_limit(self.fetch_connectors()).await;
         if result.is_err() {
             self.memory.lock().passwords.clear();
         }
@@ -200,7 +200,7 @@ impl JavaWorkers {
         result
     }
 
-    async fn ask_for_connectors(&self) -> Result<()> {
+    async fn fetch_connectors(&self) -> Result<()> {
         let port = self.port()?;
         let mut connectors = listed_by(&port).await?;
         // A worker that starts lists only what it has read so far.
@@ -228,7 +228,7 @@ impl JavaWorkers {
     }
 
     async fn store(&self) -> Result<Arc<ConfigStore>> {
-        let _ = timeout(PATIENCE, self.configs.subscribe().wait_for(Option::is_some)).await;
+        let _ = timeout(CHANGE_TIMEOUT, self.configs.subscribe().wait_for(Option::is_some)).await;
         self.configs.borrow().clone().unwrap_or_else(|| Err(unread()))
     }
 
@@ -241,7 +241,7 @@ impl JavaWorkers {
     /// Returns the connectors, falling back to the cached list.
     pub(crate) async fn connectors(&self) -> Result<Connectors> {
         if !self.is_child() {
-            let asked = self.quickly(self.ask_for_connectors()).await;
+            let asked = self.with_read_timeout(self.fetch_connectors()).await;
             return self.memory.lock().connectors.clone().ok_or_else(|| asked.err().unwrap_or_else(silent));
         }
         let store = self.store().await?;
@@ -262,14 +262,14 @@ impl JavaWorkers {
     /// Fetches a connector's current state.
     pub(crate) async fn find(&self, name: &str) -> Result<Option<JavaConnector>> {
         if self.is_child() {
-            let refreshed = timeout(PATIENCE, self.store().await?.refresh()).await.map_err(|_| unread())?;
+            let refreshed = timeout(CHANGE_TIMEOUT, self.store().await?.refresh()).await.map_err(|_| unread())?;
             refreshed.map_err(|cause| Unavailable(format!("Java's connectors are unknown: {cause}")))?;
             return Ok(self.known(name));
         }
         if !is_addressable(name) {
             return self.poll().await.map(|()| self.remembered(name));
         }
-        let info = timeout(READ_LIMIT, self.port()?.info(name)).await.map_err(|_| silent())??;
+        let info = timeout(READ_TIMEOUT, self.port()?.info(name)).await.map_err(|_| silent())??;
         self.remember(name, info.as_ref());
         Ok(info.as_ref().and_then(JavaConnector::of_info))
     }
@@ -305,7 +305,7 @@ impl JavaWorkers {
     }
 }
 
-async fn listed_by(port: &Port) -> Result<Connectors> {
+async fn listed_by(port: &JavaClient) -> Result<Connectors> {
     let all = port.get("/connectors?expand=info").await?;
     let all = all.as_object().ok_or_else(|| Unavailable("Java's worker has no list of connectors; check java.url".to_owned()))?;
     Ok(all.iter().filter_map(|(name, it)| Some((name.clone(), JavaConnector::of_info(&it["info"])?))).collect())
@@ -316,7 +316,7 @@ fn path_of_plugin(class: &str) -> String {
 }
 
 fn silent() -> Unavailable {
-    Unavailable(format!("Java's worker has not answered within {} seconds", READ_LIMIT.as_secs()))
+    Unavailable(format!("Java's worker has not answered within {} seconds", READ_TIMEOUT.as_secs()))
 }
 
 fn unread() -> Unavailable {

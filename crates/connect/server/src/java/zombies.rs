@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_client::{Admin, ClientKind, ErrorCode};
 use ottla_connect_api::{ConnectError, Properties, Result};
-use ottla_connect_core::config::{Clients, Resolved, WorkerConfig, client_config};
+use ottla_connect_core::config::{Clients, ResolvedConfig, WorkerConfig, client_config};
 use ottla_connect_core::plugins::{PluginType, Plugins};
 use ottla_connect_core::storage::failure;
 use tokio::time::sleep;
@@ -24,7 +24,7 @@ pub(crate) async fn exclude_old_tasks(
     group: &str,
     task_count: u32,
 ) -> Result<()> {
-    let (resolved, kind) = (Resolved::new(worker, config).await?.hiding_passwords(plugins), plugins.connector_type(config));
+    let (resolved, kind) = (ResolvedConfig::new(worker, config).await?.hiding_passwords(plugins), plugins.connector_type(config));
     let (name, clients) = (config.get("name").map_or("", String::as_str), resolved.clients(worker));
     let excluding = async {
         if kind != Some(PluginType::Source) {

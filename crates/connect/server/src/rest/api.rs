@@ -9,10 +9,10 @@ use hyper::header::{HeaderValue, LOCATION};
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use ottla_connect_core::config::WorkerConfig;
 use ottla_connect_core::plugins::Plugins;
-use ottla_service::endpoint::{Failure, Observed, Pending};
+use ottla_service::endpoint::{Failure, Monitored, Pending};
 use ottla_service::exposition::Format;
 use ottla_service::http_server::Api;
-use ottla_service::routes::{Miss, Rules, list_methods};
+use ottla_service::routes::{NoRoute, Rules, list_methods};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -20,11 +20,11 @@ use tracing::{debug, info, warn};
 
 use super::call::{Call, decoded_segments};
 use super::connectors::{self, Connectors};
-use super::error::{Refusal, Result, ok, with_error, with_json};
+use super::error::{RestError, Result, ok, with_error, with_json};
 use super::forward::Peers;
-use super::java::{self, Both};
+use super::java::{self, HybridRequest};
 use super::routes::{self, Route};
-use super::{flow_watch, loggers, metrics, plugins, progress};
+use super::{flow_metrics, loggers, metrics, plugins, progress};
 use crate::herder::{Health, Herder};
 use crate::java::JavaWorkers;
 
@@ -79,10 +79,10 @@ impl Rest {
         let call = Call::new(request)?;
         let late = |_| {
             let state = self.unready().map(|state| format!(" {state}")).unwrap_or_default();
-            Refusal::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("Request timed out.{state}"))
+            RestError::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("Request timed out.{state}"))
         };
         let mut response = match timeout(REQUEST_TIMEOUT, self.route(&call)).await.map_err(late)? {
-            Err(Refusal::Forward(url)) => self.peers.forward(&url, &call).await?,
+            Err(RestError::Forward(url)) => self.peers.forward(&url, &call).await?,
             response => response?,
         };
         // The client may not be able to reach the worker that has made the response.
@@ -102,25 +102,25 @@ impl Rest {
             (Scope::Admin(backend), _) if is_admin => backend,
             (Scope::Flows(herders), [source, target, below @ ..]) => {
                 let herder = herders.get(&((*source).to_owned(), (*target).to_owned()));
-                let herder = herder.ok_or_else(|| Refusal::not_found(format!("No replication flow exists for {source}->{target}")))?;
+                let herder = herder.ok_or_else(|| RestError::not_found(format!("No replication flow exists for {source}->{target}")))?;
                 let Ok(Route::Internal(kind)) = routes::find(method, below).map(|route| route.handler) else {
-                    return Err(Refusal::plain(StatusCode::NOT_FOUND));
+                    return Err(RestError::plain(StatusCode::NOT_FOUND));
                 };
                 return connectors::internal(herder, call, kind, below[1]).await;
             }
-            _ => return Err(Refusal::plain(StatusCode::NOT_FOUND)),
+            _ => return Err(RestError::plain(StatusCode::NOT_FOUND)),
         };
         let route = match routes::find(method, &path) {
             Ok(route) => route,
-            Err(Miss::Path) => return Err(Refusal::plain(StatusCode::NOT_FOUND)),
-            Err(Miss::Method(methods)) => {
+            Err(NoRoute::Path) => return Err(RestError::plain(StatusCode::NOT_FOUND)),
+            Err(NoRoute::Method(methods)) => {
                 return Ok(list_methods(method, &methods, || with_error(StatusCode::METHOD_NOT_ALLOWED, "HTTP 405 Method Not Allowed")));
             }
         };
         let (herder, plugins) = (&*backend.herder, &*backend.plugins);
         if let Some(java) = &backend.java {
             let (worker, worker_id, cluster_id) = (&*backend.config, &*backend.worker_id, backend.cluster_id.borrow().clone());
-            let both = Both { herder, java, worker, worker_id, cluster_id, plugins, peers: &self.peers, call };
+            let both = HybridRequest { herder, java, worker, worker_id, cluster_id, plugins, peers: &self.peers, call };
             if let Some(response) = Box::pin(both.answer(route.handler)).await? {
                 return Ok(response);
             }
@@ -129,7 +129,7 @@ impl Rest {
         match route.handler {
             Route::Root => Ok(root(backend).await),
             Route::Health => Ok(health(herder.health())),
-            Route::Progress => progress::of_cluster(herder, &backend.worker_id, &self.peers, call).await,
+            Route::Progress => progress::cluster_progress(herder, &backend.worker_id, &self.peers, call).await,
             Route::List => connectors.list().await,
             Route::Create => connectors.create().await,
             Route::Connector(route) => connectors.one(route).await,
@@ -175,8 +175,8 @@ impl Api for Rest {
         Box::pin(async move {
             let response = match self.respond(&request).await {
                 Ok(response) => response,
-                Err(Refusal::Status(status, message)) => with_error(status, &message),
-                Err(Refusal::Forward(url)) => with_error(StatusCode::CONFLICT, &format!("The worker at {url} has to handle this")),
+                Err(RestError::Status(status, message)) => with_error(status, &message),
+                Err(RestError::Forward(url)) => with_error(StatusCode::CONFLICT, &format!("The worker at {url} has to handle this")),
             };
             debug!("{} {}: {}", request.method(), request.uri(), response.status().as_u16());
             response
@@ -199,10 +199,10 @@ impl Api for Rest {
     }
 }
 
-impl Observed for Rest {
+impl Monitored for Rest {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         if let Scope::Flows(herders) = &self.scope {
-            return Box::pin(std::future::ready(flow_watch::text(herders, format)));
+            return Box::pin(std::future::ready(flow_metrics::text(herders, format)));
         }
         let text = self.backend().map(|backend| metrics::text(&backend.herder, &backend.worker_id, format));
         Box::pin(async move {
@@ -223,7 +223,7 @@ impl Observed for Rest {
     }
 
     fn unready(&self) -> Option<String> {
-        if let Scope::Flows(herders) = &self.scope { flow_watch::unready(herders) } else { self.healths().into_iter().find_map(trouble) }
+        if let Scope::Flows(herders) = &self.scope { flow_metrics::unready(herders) } else { self.healths().into_iter().find_map(trouble) }
     }
 
     fn report(&self, failure: Failure) {
@@ -231,7 +231,7 @@ impl Observed for Rest {
             Failure::Accept(error) => warn!("cannot accept a connection: {error}"),
             Failure::Handshake(address, error) => info!("the TLS handshake with {address} has failed: {error}"),
             Failure::Connection(address, error) => debug!("the connection from {address} has ended: {error}"),
-            Failure::TooLong(address) | Failure::Silent(address) => debug!("closed the stalled connection from {address}"),
+            Failure::TooLong(address) | Failure::Evicted(address) => debug!("closed the stalled connection from {address}"),
         }
     }
 }

@@ -8,10 +8,10 @@ use hyper::{Request, StatusCode};
 use ottla_service::routes::segments;
 use percent_encoding::percent_decode_str;
 
-use super::error::{Refusal, Result};
+use super::error::{RestError, Result};
 
 fn decoded(text: &str) -> Result<String> {
-    percent_decode_str(text).decode_utf8().map(Cow::into_owned).map_err(|_| Refusal::bad_request("The URL is not UTF-8"))
+    percent_decode_str(text).decode_utf8().map(Cow::into_owned).map_err(|_| RestError::bad_request("The URL is not UTF-8"))
 }
 
 pub(super) fn decoded_segments(path: &str) -> Result<Vec<String>> {
@@ -28,7 +28,7 @@ impl<'a> Call<'a> {
     pub(super) fn new(request: &'a Request<Bytes>) -> Result<Call<'a>> {
         let path = decoded_segments(request.uri().path())?;
         if path.iter().any(String::is_empty) {
-            return Err(Refusal::plain(StatusCode::NOT_FOUND));
+            return Err(RestError::plain(StatusCode::NOT_FOUND));
         }
         let mut query = Vec::new();
         for pair in request.uri().query().unwrap_or_default().replace('+', " ").split_terminator('&') {
@@ -52,7 +52,7 @@ impl<'a> Call<'a> {
 
     /// Differs: Java reads every word but `true` as false, so `onlyFailed=1` restarts what is healthy.
     pub(super) fn flag(&self, name: &str) -> Result<Option<bool>> {
-        let invalid = |_| Refusal::bad_request(format!("The parameter {name} takes true or false"));
+        let invalid = |_| RestError::bad_request(format!("The parameter {name} takes true or false"));
         self.parameter(name).map(|value| value.to_ascii_lowercase().parse().map_err(invalid)).transpose()
     }
 
@@ -67,6 +67,6 @@ impl<'a> Call<'a> {
             return Ok(self.request.body());
         }
         let message = "HTTP 415 Unsupported Media Type: send the header Content-Type: application/json";
-        Err(Refusal::Status(StatusCode::UNSUPPORTED_MEDIA_TYPE, message.to_owned()))
+        Err(RestError::Status(StatusCode::UNSUPPORTED_MEDIA_TYPE, message.to_owned()))
     }
 }

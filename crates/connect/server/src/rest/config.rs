@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn only_certificates_that_are_required_stand_for_a_login() {
+    fn only_required_client_certificates_count_as_authentication() {
         let requires = |text: &str| {
             let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
             let properties = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();

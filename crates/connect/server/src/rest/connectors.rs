@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::call::Call;
 use super::entities;
-use super::error::{Refusal, Result, empty, ok, with_json};
+use super::error::{RestError, Result, empty, ok, with_json};
 use super::forward::{SIGNATURE, SIGNATURE_ALGORITHM};
 use super::routes::ConnectorRoute;
 use crate::herder::{ConnectorInfo, Herder, HerderError, LeaderCall, Signature};
@@ -34,7 +34,7 @@ impl Connectors<'_> {
         }
         if expansions.contains(&"info") {
             let allowed = Caller::of(self.call.request).require(AclOperation::DescribeConfigs, Resource::CLUSTER);
-            allowed.map_err(|denied| Refusal::Status(StatusCode::FORBIDDEN, denied.0))?;
+            allowed.map_err(|denied| RestError::Status(StatusCode::FORBIDDEN, denied.0))?;
         }
         let mut all = Map::new();
         for name in names {
@@ -60,7 +60,7 @@ impl Connectors<'_> {
     }
 
     pub(super) async fn create(&self) -> Result<Response<Bytes>> {
-        let new = NewConnector::of_request(self.call.body()?, &[]).map_err(Refusal::bad_request)?;
+        let new = NewConnector::of_request(self.call.body()?, &[]).map_err(RestError::bad_request)?;
         let (_, info) = self.herder.put_connector_config(&new.name, new.config, new.initial_state, false).await?;
         Ok(self.stored(true, &info))
     }
@@ -94,32 +94,32 @@ impl Connectors<'_> {
             }
             ConnectorRoute::PutConfig => {
                 let config = bodies::config(self.call.body()?).and_then(|config| bodies::named(name, config));
-                let (is_new, info) = herder.put_connector_config(name, config.map_err(Refusal::bad_request)?, None, true).await?;
+                let (is_new, info) = herder.put_connector_config(name, config.map_err(RestError::bad_request)?, None, true).await?;
                 self.stored(is_new, &info)
             }
             ConnectorRoute::PatchConfig => {
-                let patch = bodies::patch(self.call.body()?).map_err(Refusal::bad_request)?;
+                let patch = bodies::patch(self.call.body()?).map_err(RestError::bad_request)?;
                 if patch.get("name").is_some_and(|own| own.as_deref() != Some(name)) {
-                    return Err(Refusal::bad_request("The name of a connector cannot change; create another one"));
+                    return Err(RestError::bad_request("The name of a connector cannot change; create another one"));
                 }
                 self.stored(false, &herder.patch_connector_config(name, patch).await?)
             }
             ConnectorRoute::AlterOffsets => {
-                let offsets = bodies::offsets(self.call.body()?).map_err(Refusal::bad_request)?;
+                let offsets = bodies::offsets(self.call.body()?).map_err(RestError::bad_request)?;
                 ok(&json!({"message": herder.modify_offsets(name, Some(offsets)).await?}))
             }
             // A user who meant PATCH would lose the offsets of all other partitions.
             ConnectorRoute::ResetOffsets if !bodies::is_blank(self.call.request.body()) => {
-                return Err(Refusal::bad_request("DELETE resets all offsets and takes no body; use PATCH for some of them"));
+                return Err(RestError::bad_request("DELETE resets all offsets and takes no body; use PATCH for some of them"));
             }
             ConnectorRoute::ResetOffsets => ok(&json!({"message": herder.modify_offsets(name, None).await?})),
             // A misspelt parameter would mean all tables.
             ConnectorRoute::ClearLedger | ConnectorRoute::CancelSnapshots if self.call.has_other_parameters(&["table", "forward"]) => {
-                return Err(Refusal::bad_request("This request takes only the parameter table, once for each"));
+                return Err(RestError::bad_request("This request takes only the parameter table, once for each"));
             }
             ConnectorRoute::ClearLedger => ok(&json!({"cleared": herder.clear_ledger(name, &self.call.parameters("table")).await?})),
             ConnectorRoute::RequestSnapshots => {
-                let tables = bodies::tables(self.call.body()?).map_err(Refusal::bad_request)?;
+                let tables = bodies::tables(self.call.body()?).map_err(RestError::bad_request)?;
                 let requests = herder.request_snapshots(name, &tables).await?;
                 let snapshots: Vec<Value> = requests.iter().map(|(id, snapshot)| entities::snapshot(id, snapshot)).collect();
                 with_json(StatusCode::ACCEPTED, &json!({"snapshots": snapshots}))
@@ -128,7 +128,7 @@ impl Connectors<'_> {
                 let cancelled = herder.cancel_snapshots(name, &self.call.parameters("table")).await?;
                 ok(&json!({"snapshots": cancelled.iter().map(|(id, snapshot)| entities::snapshot(id, snapshot)).collect::<Value>()}))
             }
-            ConnectorRoute::Move => return Err(Refusal::bad_request("This worker has no Java workers; set java.kafka.libs or java.url")),
+            ConnectorRoute::Move => return Err(RestError::bad_request("This worker has no Java workers; set java.kafka.libs or java.url")),
             ConnectorRoute::Restart => self.restart(name).await?,
             ConnectorRoute::RestartTask => done(herder.restart_task(name, self.task()?).await, StatusCode::NO_CONTENT)?,
             ConnectorRoute::Delete => done(herder.delete_connector(name).await, StatusCode::NO_CONTENT)?,
@@ -140,7 +140,7 @@ impl Connectors<'_> {
     }
 
     fn task(&self) -> Result<u32> {
-        self.call.path[3].parse().map_err(|_| Refusal::plain(StatusCode::NOT_FOUND))
+        self.call.path[3].parse().map_err(|_| RestError::plain(StatusCode::NOT_FOUND))
     }
 
     async fn tasks(&self, name: &str) -> Result<Response<Bytes>> {

@@ -33,7 +33,7 @@ pub(super) fn connector_status(info: &ConnectorStateInfo) -> Value {
 
 fn entry(key: &EntryKey, entry: &Entry) -> Value {
     let place = key.column.as_ref().map_or_else(|| key.table.clone(), |column| format!("{}.{column}", key.table));
-    let message = format!("{place}: {}; {}", entry.problem, entry.cure);
+    let message = format!("{place}: {}; {}", entry.problem, entry.suggested_fix);
     let mut json = joined(json!({"message": message, "table": key.table, "column": key.column}), entry.to_json());
     (json["count"], json["kind"]) = (entry.cases().into(), json!(key.kind));
     json

@@ -9,34 +9,34 @@ use serde_json::{Value, json};
 
 use crate::herder::HerderError;
 
-pub(super) type Result<T> = std::result::Result<T, Refusal>;
+pub(super) type Result<T> = std::result::Result<T, RestError>;
 
 #[derive(Debug)]
-pub(super) enum Refusal {
+pub(super) enum RestError {
     Status(StatusCode, String),
     /// The worker with this URL has to handle the request.
     Forward(String),
 }
 
-impl Refusal {
-    pub(super) fn bad_request(message: impl Into<String>) -> Refusal {
-        Refusal::Status(StatusCode::BAD_REQUEST, message.into())
+impl RestError {
+    pub(super) fn bad_request(message: impl Into<String>) -> RestError {
+        RestError::Status(StatusCode::BAD_REQUEST, message.into())
     }
 
-    pub(super) fn not_found(message: impl Into<String>) -> Refusal {
-        Refusal::Status(StatusCode::NOT_FOUND, message.into())
+    pub(super) fn not_found(message: impl Into<String>) -> RestError {
+        RestError::Status(StatusCode::NOT_FOUND, message.into())
     }
 
     /// Returns an error whose message is just the HTTP status, like Jersey's.
-    pub(super) fn plain(status: StatusCode) -> Refusal {
-        Refusal::Status(status, format!("HTTP {status}"))
+    pub(super) fn plain(status: StatusCode) -> RestError {
+        RestError::Status(status, format!("HTTP {status}"))
     }
 }
 
-impl From<HerderError> for Refusal {
-    fn from(error: HerderError) -> Refusal {
+impl From<HerderError> for RestError {
+    fn from(error: HerderError) -> RestError {
         let status = match &error {
-            HerderError::Forward { url, .. } => return Refusal::Forward(url.clone()),
+            HerderError::Forward { url, .. } => return RestError::Forward(url.clone()),
             HerderError::NotFound(_) => StatusCode::NOT_FOUND,
             HerderError::AlreadyExists(_) | HerderError::RebalanceNeeded(_) => StatusCode::CONFLICT,
             HerderError::BadRequest(_) => StatusCode::BAD_REQUEST,
@@ -44,7 +44,7 @@ impl From<HerderError> for Refusal {
             HerderError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
             HerderError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Refusal::Status(status, error.to_string())
+        RestError::Status(status, error.to_string())
     }
 }
 

@@ -12,7 +12,7 @@ use ottla_security::internal::http_client::{HttpClient, HttpErrorKind};
 use ottla_service::routes::segments;
 
 use super::call::Call;
-use super::error::{Refusal, Result, empty, message_of};
+use super::error::{RestError, Result, empty, message_of};
 use crate::herder::{LeaderCall, LeaderClient, LeaderRequest};
 
 pub(super) const SIGNATURE: &str = "x-connect-authorization";
@@ -34,7 +34,7 @@ fn request(method: &Method, url: &str, target: &str) -> Builder {
 impl Peers {
     /// Forwards a request twice at most, because the next worker may have an older view.
     pub(super) async fn forward(&self, url: &str, call: &Call<'_>) -> Result<Response<Bytes>> {
-        let conflict = |message: String| Refusal::Status(StatusCode::CONFLICT, message);
+        let conflict = |message: String| RestError::Status(StatusCode::CONFLICT, message);
         let may_forward = call.flag("forward")?;
         if may_forward == Some(false) {
             return Err(conflict("Cannot complete request because of a conflicting operation (e.g. worker rebalance)".to_owned()));
@@ -50,7 +50,7 @@ impl Peers {
             }
         }
         let failed =
-            |cause| Refusal::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("IO Error trying to forward REST request: {cause}"));
+            |cause| RestError::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("IO Error trying to forward REST request: {cause}"));
         let (head, body) = self.exchange(url, builder, call.request.body().clone()).await.map_err(failed)?.into_parts();
         let mut response = empty(head.status).map(|_| body);
         for name in [CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE] {

@@ -10,9 +10,9 @@ type Samples = Vec<(Labels, f64)>;
 
 /// The help and the samples of each gauge, by its name.
 #[derive(Default)]
-pub(super) struct OwnGauges(BTreeMap<String, (&'static str, Samples)>);
+pub(super) struct PluginGauges(BTreeMap<String, (&'static str, Samples)>);
 
-impl OwnGauges {
+impl PluginGauges {
     /// Adds a worker's gauges, with the `common` labels first.
     pub(super) fn add(&mut self, herder: &Herder, common: &[(&str, &str)]) {
         for (connector, gauges) in herder.gauges() {

@@ -15,11 +15,11 @@ use ottla_wire::internal::sync::Mutex;
 use serde_json::{Map, Value, json};
 
 use super::call::Call;
-use super::error::{Refusal, Result, empty, ok};
+use super::error::{RestError, Result, empty, ok};
 use crate::herder::Herder;
 
 /// Loggers that are listed even before they have logged anything.
-const USUAL: [&str; 3] = ["ottla::client", "ottla::connect", "ottla::connector"];
+const ALWAYS_LISTED: [&str; 3] = ["ottla::client", "ottla::connect", "ottla::connector"];
 
 /// Maps Java packages to the equivalent ottla loggers. The first match wins.
 const ALIASES: [(&str, &str); 12] = [
@@ -56,7 +56,7 @@ fn find(name: &str) -> Option<&str> {
     match name {
         _ if name.eq_ignore_ascii_case(ROOT) => Some(ROOT),
         "org" | "org.apache" | "org.apache.kafka" => Some("ottla"),
-        _ if loggers().exists(name) || USUAL.contains(&name) => Some(name),
+        _ if loggers().exists(name) || ALWAYS_LISTED.contains(&name) => Some(name),
         _ => ALIASES.iter().find(|(package, _)| contains(package)).map(|(_, logger)| *logger),
     }
 }
@@ -67,7 +67,7 @@ pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
     let Some(logger) = find(logger).or(logger.starts_with("ottla::").then_some(logger)) else { return Vec::new() };
     let level = if level == "ALL" { "TRACE" } else { level };
     let is_below = |name: &str| logger == ROOT || name.strip_prefix(logger).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
-    let mut known = USUAL.to_vec();
+    let mut known = ALWAYS_LISTED.to_vec();
     known.extend(Some(logger).filter(|logger| *logger != ROOT));
     let (mut modified, now) = (modified(), SystemClock::shared().now_ms());
     let mut affected = Vec::new();
@@ -82,12 +82,12 @@ pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
     affected
 }
 
-fn unknown(name: &str) -> Refusal {
-    Refusal::not_found(format!("Logger {name} not found."))
+fn unknown(name: &str) -> RestError {
+    RestError::not_found(format!("Logger {name} not found."))
 }
 
 pub(super) fn list() -> Response<Bytes> {
-    ok(&Value::Object(all(&USUAL)))
+    ok(&Value::Object(all(&ALWAYS_LISTED)))
 }
 
 pub(super) fn get(call: &Call<'_>) -> Result<Response<Bytes>> {
@@ -98,17 +98,17 @@ pub(super) fn get(call: &Call<'_>) -> Result<Response<Bytes>> {
 
 pub(super) async fn put(herder: &Herder, call: &Call<'_>) -> Result<Response<Bytes>> {
     let logger = call.path[2].as_str();
-    let level = bodies::patch(call.body()?).map_err(Refusal::bad_request)?.remove("level").flatten();
-    let level = level.ok_or_else(|| Refusal::bad_request("Desired 'level' parameter was not specified in request."))?;
+    let level = bodies::patch(call.body()?).map_err(RestError::bad_request)?.remove("level").flatten();
+    let level = level.ok_or_else(|| RestError::bad_request("Desired 'level' parameter was not specified in request."))?;
     if !LEVELS.contains(&level.as_str()) && !["OFF", "ALL"].contains(&level.as_str()) {
-        return Err(Refusal::not_found(format!("invalid log level '{level}'.")));
+        return Err(RestError::not_found(format!("invalid log level '{level}'.")));
     }
     if find(logger).is_none() {
-        return Err(Refusal::not_found(format!("Logger {logger} not found. The worker's own is ottla::connect.")));
+        return Err(RestError::not_found(format!("Logger {logger} not found. The worker's own is ottla::connect.")));
     }
     match call.parameter("scope").unwrap_or("worker").to_ascii_lowercase().as_str() {
         "worker" => Ok(ok(&json!(set_level(logger, &level)))),
         "cluster" => Ok(herder.set_cluster_log_level(logger, &level).await.map(|()| empty(StatusCode::NO_CONTENT))?),
-        _ => Err(Refusal::bad_request("The parameter scope takes worker or cluster")),
+        _ => Err(RestError::bad_request("The parameter scope takes worker or cluster")),
     }
 }

@@ -6,12 +6,12 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use ottla_connect_core::storage::State;
-use ottla_connect_worker::{Count, Counts, Standing, TaskId};
+use ottla_connect_worker::{Count, Counts, ProgressSnapshot, TaskId};
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::SharedSort;
 
-use super::gauges::OwnGauges;
+use super::gauges::PluginGauges;
 use crate::herder::{Health, Herder};
 
 /// The maximum number of per-partition series for a task. The most lagging ones are chosen.
@@ -31,9 +31,9 @@ const COUNTERS: [(&str, &str, Count, Option<&str>); 7] = [
 ];
 
 /// Returns a gauge's value if it is known.
-type Reading = fn(&Standing) -> Option<f64>;
+type GaugeFn = fn(&ProgressSnapshot) -> Option<f64>;
 
-const GAUGES: [(&str, &str, Reading, Option<&str>); 8] = [
+const GAUGES: [(&str, &str, GaugeFn, Option<&str>); 8] = [
     ("kafka_connect_task_last_record_age_seconds", "The age of the last record that a task has delivered.", last_record_age, None),
     ("kafka_connect_task_last_commit_timestamp_seconds", "When a task has last stored offsets.", last_commit, None),
     ("kafka_connect_sink_task_partition_count", "The partitions of a sink task.", |it| Some(it.partition_count() as f64), SINK),
@@ -59,15 +59,15 @@ const GAUGES: [(&str, &str, Reading, Option<&str>); 8] = [
     ),
 ];
 
-fn last_record_age(standing: &Standing) -> Option<f64> {
+fn last_record_age(standing: &ProgressSnapshot) -> Option<f64> {
     Some(SystemClock::new().now_ms().saturating_sub(standing.last_record_ms?).max(0) as f64 / 1000.0)
 }
 
-fn last_commit(standing: &Standing) -> Option<f64> {
+fn last_commit(standing: &ProgressSnapshot) -> Option<f64> {
     Some(standing.last_commit_ms? as f64 / 1000.0)
 }
 
-fn largest_lag(standing: &Standing) -> Option<f64> {
+fn largest_lag(standing: &ProgressSnapshot) -> Option<f64> {
     standing.lags().map(|(_, lag)| lag as f64).reduce(f64::max)
 }
 
@@ -82,7 +82,7 @@ struct Task {
     labels: Labels,
     kind: &'static str,
     counts: Arc<Counts>,
-    standing: Standing,
+    standing: ProgressSnapshot,
 }
 
 /// The samples of all workers in the process, collected first to group them by metric.
@@ -96,7 +96,7 @@ pub(crate) struct Samples {
     discrepancies: Vec<(Labels, f64)>,
     partition_lags: Vec<(Labels, f64)>,
     tasks: Vec<Task>,
-    own_gauges: OwnGauges,
+    own_gauges: PluginGauges,
 }
 
 impl Samples {

@@ -8,7 +8,7 @@ mod config;
 mod connectors;
 mod entities;
 mod error;
-mod flow_watch;
+mod flow_metrics;
 mod forward;
 mod gauges;
 mod java;
@@ -27,7 +27,7 @@ use ottla_connect_api::Properties;
 use ottla_connect_rest::bodies::NewConnector;
 use ottla_connect_rest::encoded;
 use ottla_security::internal::http_client::{self, HttpClient};
-use ottla_service::browsers::Names;
+use ottla_service::browsers::AllowedHosts;
 use ottla_service::http_server::{self, Api, Limits, Options};
 use ottla_service::logins::Users;
 use tokio::sync::watch;
@@ -38,45 +38,45 @@ pub(crate) use self::api::{Backend, Scope};
 use self::api::{REQUEST_TIMEOUT, Rest};
 pub use self::config::is_rest_key;
 use self::config::{Endpoint, RestConfig};
-pub(crate) use self::flow_watch::MetricsPort;
+pub(crate) use self::flow_metrics::MetricsPort;
 use self::forward::Peers;
 pub(crate) use self::loggers::set_level;
 use crate::herder::LeaderClient;
 
 /// Listeners that are bound but not yet serving, because a herder needs their URL first.
-pub(crate) struct Ports {
-    usual: Group,
+pub(crate) struct BoundListeners {
+    usual: ListenerGroup,
     /// `None` if the usual ports have `/admin`.
-    admin: Option<Group>,
+    admin: Option<ListenerGroup>,
     peers: Peers,
 }
 
 /// Listeners that serve the same routes.
-struct Group {
+struct ListenerGroup {
     endpoints: Vec<Endpoint>,
     options: Options,
 }
 
-impl Group {
-    fn new(config: &RestConfig<'_>, endpoints: Vec<Endpoint>, users: Option<&Users>) -> anyhow::Result<Group> {
+impl ListenerGroup {
+    fn new(config: &RestConfig<'_>, endpoints: Vec<Endpoint>, users: Option<&Users>) -> anyhow::Result<ListenerGroup> {
         const KEY: &str = "rest.advertised.host.name";
         let own = endpoints.iter().map(|endpoint| endpoint.host.as_str()).chain(config.text(KEY)).map(str::to_owned).collect();
-        let (names, limits) = (Names { own, key: KEY, ..Names::default() }, Limits::with_part_of_files(4));
-        Ok(Group { endpoints, options: Options { name: "connect", names, logins: config.logins(users)?, cors: config.cors()?, limits } })
+        let (names, limits) = (AllowedHosts { own, key: KEY, ..AllowedHosts::default() }, Limits::with_fd_fraction(4));
+        Ok(ListenerGroup { endpoints, options: Options { name: "connect", names, logins: config.logins(users)?, cors: config.cors()?, limits } })
     }
 }
 
-impl Ports {
+impl BoundListeners {
     /// `properties` must be resolved. `users` is the fallback if they define no users.
-    pub(crate) async fn bind(properties: &Properties, users: Option<&Users>) -> anyhow::Result<Ports> {
+    pub(crate) async fn bind(properties: &Properties, users: Option<&Users>) -> anyhow::Result<BoundListeners> {
         let config = RestConfig(properties);
         config.check()?;
-        let usual = Group::new(&config, config.listeners().await?, users)?;
-        let admin = config.admin_listeners().await?.map(|endpoints| Group::new(&config, endpoints, users)).transpose()?;
+        let usual = ListenerGroup::new(&config, config.listeners().await?, users)?;
+        let admin = config.admin_listeners().await?.map(|endpoints| ListenerGroup::new(&config, endpoints, users)).transpose()?;
         let limits = http_client::Limits { response_timeout: REQUEST_TIMEOUT, ..Default::default() };
         let client = HttpClient::new(config.client_tls(&usual.endpoints)?, limits);
         let peers = Peers { client, own_url: config.advertised_url(&usual.endpoints)?, prefix: String::new() };
-        Ok(Ports { usual, admin, peers })
+        Ok(BoundListeners { usual, admin, peers })
     }
 
     /// Returns the listener URLs, comma-separated.
@@ -95,9 +95,9 @@ impl Ports {
         Arc::new(Peers { prefix, ..self.peers.clone() })
     }
 
-    pub(crate) fn serve(self, scope: Scope) -> Serving {
+    pub(crate) fn serve(self, scope: Scope) -> RestServer {
         let (stop, mut servers) = (watch::Sender::new(()), JoinSet::new());
-        let mut serve = |Group { endpoints, options }, scope| {
+        let mut serve = |ListenerGroup { endpoints, options }, scope| {
             let scheme = if endpoints.iter().all(|endpoint| endpoint.listener.tls.is_some()) { "https" } else { "http" };
             let is_protected = options.logins.is_some() || matches!(scope, Scope::Flows(_) | Scope::Admin(_));
             for open in endpoints.iter().filter(|it| !is_protected && it.needs_login()) {
@@ -115,18 +115,18 @@ impl Ports {
             }
             (_, scope) => serve(self.usual, scope),
         };
-        Serving { api, stop, servers }
+        RestServer { api, stop, servers }
     }
 }
 
 /// The running REST server. Dropping it closes the listeners immediately.
-pub(crate) struct Serving {
+pub(crate) struct RestServer {
     api: Arc<Rest>,
     stop: watch::Sender<()>,
     servers: JoinSet<()>,
 }
 
-impl Serving {
+impl RestServer {
     /// Creates a connector, or replaces its config, as a client would. A follower forwards this.
     pub(crate) async fn store(&self, connector: &NewConnector, exists: bool) -> Result<(), (StatusCode, String)> {
         let (method, path, body) = match exists {

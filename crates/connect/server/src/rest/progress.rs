@@ -19,33 +19,33 @@ use super::error::{Result, ok};
 use super::forward::Peers;
 use crate::herder::Herder;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Progress counters by connector name and task number.
 type Tasks = BTreeMap<String, BTreeMap<String, Value>>;
 
-pub(super) async fn of_cluster(herder: &Herder, worker_id: &str, peers: &Peers, call: &Call<'_>) -> Result<Response<Bytes>> {
+pub(super) async fn cluster_progress(herder: &Herder, worker_id: &str, peers: &Peers, call: &Call<'_>) -> Result<Response<Bytes>> {
     let mut parts = Vec::new();
     if call.flag("forward")?.is_none() {
         let tasks = herder.known_statuses().into_iter().flat_map(|info| info.tasks);
         let workers: BTreeSet<String> = tasks.filter(|(_, it)| it.state != State::Unassigned).map(|(_, it)| it.worker_id).collect_set();
-        let answers = join_all(workers.iter().filter(|other| *other != worker_id).map(|other| of_other(peers, other, call))).await;
+        let answers = join_all(workers.iter().filter(|other| *other != worker_id).map(|other| peer_progress(peers, other, call))).await;
         parts.extend(answers.into_iter().flatten());
     }
     let mut all = Tasks::new();
-    for (connector, tasks) in parts.into_iter().chain([of_this(herder)]).flatten() {
+    for (connector, tasks) in parts.into_iter().chain([local_progress(herder)]).flatten() {
         all.entry(connector).or_default().extend(tasks);
     }
     Ok(ok(&json!(all)))
 }
 
-async fn of_other(peers: &Peers, worker_id: &str, call: &Call<'_>) -> Option<Tasks> {
+async fn peer_progress(peers: &Peers, worker_id: &str, call: &Call<'_>) -> Option<Tasks> {
     let (scheme, _) = peers.own_url.split_once("://")?;
-    let response = timeout(PATIENCE, peers.forward(&format!("{scheme}://{worker_id}/"), call)).await.ok()?.ok()?;
+    let response = timeout(PEER_TIMEOUT, peers.forward(&format!("{scheme}://{worker_id}/"), call)).await.ok()?.ok()?;
     serde_json::from_slice(response.body()).ok().filter(|_| response.status().is_success())
 }
 
-fn of_this(herder: &Herder) -> Tasks {
+fn local_progress(herder: &Herder) -> Tasks {
     let mut all = Tasks::new();
     for (id, counts) in herder.task_counts() {
         let standing = counts.progress.standing();

@@ -2,7 +2,7 @@
 
 use hyper::Method;
 use ottla_service::caller::AclOperation;
-use ottla_service::routes::{self, CHANGES, MAY_CHANGE, Miss, READS, Rules, route};
+use ottla_service::routes::{self, CHANGES, MAY_CHANGE, NoRoute, READS, Rules, route};
 
 use crate::herder::LeaderCall;
 
@@ -103,6 +103,6 @@ const ROUTES: &[routes::Route<Route>] = {
     ]
 };
 
-pub(super) fn find(method: &Method, path: &[&str]) -> Result<&'static routes::Route<Route>, Miss> {
+pub(super) fn find(method: &Method, path: &[&str]) -> Result<&'static routes::Route<Route>, NoRoute> {
     routes::find(ROUTES, method, path)
 }

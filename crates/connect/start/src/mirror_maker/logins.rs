@@ -20,7 +20,7 @@ use tracing::error;
 const LOGGER: &str = "ottla_connector_mirror::maker::logins";
 
 /// A source that times out may be down only temporarily, so its flows still start.
-const LIMIT: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Logs each source that rejects the credentials, and fails if all do.
 pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
@@ -30,7 +30,7 @@ pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
         count += 1;
         let (Some(client), source) = (source_client(config, &flow.worker), flow.source.clone()) else { continue };
         tries.spawn(async move {
-            let error = timeout(LIMIT, Admin::connect(&client)).await.ok()?.err()?;
+            let error = timeout(TIMEOUT, Admin::connect(&client)).await.ok()?.err()?;
             let cause = error.authentication()?.to_string();
             let advice = format!("check {source}.security.protocol, {source}.sasl.* and {source}.ssl.*");
             Some((source.clone(), format!("the login at the cluster {source} has failed: {}; {advice}", cause.trim_end_matches('.'))))

@@ -6,7 +6,7 @@
 //!
 //! Source: `MirrorMaker`.
 
-mod circles;
+mod cycles;
 mod logins;
 mod old_keys;
 mod plan;

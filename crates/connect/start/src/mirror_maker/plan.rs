@@ -11,12 +11,12 @@ use anyhow::{bail, ensure};
 use ottla_connect::{FlowSettings, is_rest_key, is_source_key};
 use ottla_connect_api::Properties;
 use ottla_connector_mirror::flow::{Flow, why_unused};
-use ottla_connector_mirror::keys::{BYTES, CHECKPOINT_CLASS, HEARTBEAT_CLASS, SOURCE_CLASS, definition, is_of_connection, is_own};
+use ottla_connector_mirror::keys::{BYTES, CHECKPOINT_CLASS, HEARTBEAT_CLASS, SOURCE_CLASS, definition, is_connection_key, is_own};
 use ottla_wire::common::config_providers::resolve_strictly;
 use ottla_wire::common::suggest::closest;
 use ottla_wire::internal::Collect;
 
-use super::circles::{self, Edge};
+use super::cycles::{self, Edge};
 use super::old_keys;
 
 const METRICS: &str = "metrics.listener";
@@ -24,7 +24,7 @@ const INTERNAL_REST: &str = "dedicated.mode.enable.internal.rest";
 const ROLES: [&str; 3] = ["consumer.", "producer.", "admin."];
 /// Prefixes of the top-level keys that every worker receives.
 #[rustfmt::skip]
-const OF_WORKERS: [&str; 11] = [
+const WORKER_PREFIXES: [&str; 11] = [
     "offset.storage.", "config.storage.", "status.storage.", "key.converter", "value.converter", "header.converter", "task.", "worker.",
     "config.providers", "connector.tasks.max", "state.dir",
 ];
@@ -60,7 +60,7 @@ impl Plan {
             None => file.old_name(key),
         };
         let warnings: Vec<_> = properties.keys().filter_map(warning).collect();
-        file.refuse_circles()?;
+        file.reject_cycles()?;
         let chosen = file.pairs.iter().filter(|(_, target)| targets.is_empty() || targets.contains(target));
         let flows = chosen.map(|(source, target)| file.settings(source, target)).collect::<anyhow::Result<Vec<_>>>()?;
         if flows.is_empty() {
@@ -110,7 +110,7 @@ impl<'a> File<'a> {
 
     /// Returns a cluster's keys without the alias. Top-level connection keys apply to all.
     fn cluster(&self, alias: &str) -> Properties {
-        let mut properties = self.select(&is_of_connection);
+        let mut properties = self.select(&is_connection_key);
         properties.extend(self.with_prefix(&format!("{alias}.")));
         properties
     }
@@ -120,12 +120,12 @@ impl<'a> File<'a> {
             ensure!(self.cluster(alias).contains_key("bootstrap.servers"), "{alias}.bootstrap.servers is missing");
         }
         let mut worker = self.cluster(target);
-        for (key, value) in worker.clone().into_iter().filter(|(key, _)| is_of_connection(key)) {
+        for (key, value) in worker.clone().into_iter().filter(|(key, _)| is_connection_key(key)) {
             for role in ROLES {
                 worker.entry(format!("{role}{key}")).or_insert_with(|| value.clone());
             }
         }
-        worker.extend(self.select(&|key| OF_WORKERS.iter().any(|beginning| key.starts_with(beginning))));
+        worker.extend(self.select(&|key| WORKER_PREFIXES.iter().any(|beginning| key.starts_with(beginning))));
         let topic = |kind| format!("mm2-{kind}.{source}.internal");
         for (key, value) in [
             ("client.id", format!("{source}->{target}")),
@@ -205,7 +205,7 @@ impl<'a> File<'a> {
         if let Some(why) = old_keys::why_removed(key) {
             return Some(why.to_owned());
         }
-        if ["clusters", INTERNAL_REST, METRICS].contains(&key) || is_shared(key) || is_of_connection(key) {
+        if ["clusters", INTERNAL_REST, METRICS].contains(&key) || is_shared(key) || is_connection_key(key) {
             return None;
         }
         if let Some((alias, own)) = self.split_alias(key) {
@@ -216,14 +216,14 @@ impl<'a> File<'a> {
                 }
                 true => why_unused(&format!("source.{own}")),
                 // The worker reports its own unknown keys.
-                false if is_target || is_of_connection(own) => None,
+                false if is_target || is_connection_key(own) => None,
                 false if is_own(own) => Some(format!("it is a key of a flow, as in {alias}->TARGET.{own}")),
                 false => {
                     Some(format!("{alias} is only read, so it takes its address, its login, and keys of consumer., producer. or admin."))
                 }
             };
         }
-        if OF_WORKERS.iter().any(|beginning| key.starts_with(beginning)) {
+        if WORKER_PREFIXES.iter().any(|beginning| key.starts_with(beginning)) {
             return None;
         }
         if is_rest_key(key) {
@@ -252,7 +252,7 @@ impl<'a> File<'a> {
         self.clusters.iter().rev().find_map(|alias| Some((*alias, key.strip_prefix(alias)?.strip_prefix('.')?)))
     }
 
-    fn refuse_circles(&self) -> anyhow::Result<()> {
+    fn reject_cycles(&self) -> anyhow::Result<()> {
         let mut edges = Vec::new();
         for &(source, target) in &self.pairs {
             // Connector validation reports errors later, after resolving references.
@@ -260,7 +260,7 @@ impl<'a> File<'a> {
             let flow = config.and_then(|config| Flow::new(&config, &Properties::new()).ok());
             edges.extend(flow.map(|flow| Edge { source, target, flow }));
         }
-        circles::refuse(&edges, self.properties)
+        cycles::refuse(&edges, self.properties)
     }
 }
 
@@ -268,7 +268,7 @@ impl<'a> File<'a> {
 fn is_shared(key: &str) -> bool {
     is_own(key)
         || old_keys::successor(key).is_some()
-        || (is_source_key(key) && !OF_WORKERS.iter().any(|beginning| key.starts_with(beginning)))
+        || (is_source_key(key) && !WORKER_PREFIXES.iter().any(|beginning| key.starts_with(beginning)))
 }
 
 fn why_not_of_connector(key: &str) -> Option<String> {
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alias_without_a_prefix_renames_the_cluster_unless_that_hides_a_circle() {
+    fn a_global_alias_renames_the_cluster_unless_it_hides_a_cycle() {
         let alias = |lines: &str| plan(lines, &[]).map(|plan| plan.flows[0].connectors[0].1["source.cluster.alias"].clone());
         assert_eq!(alias("source.cluster.alias=prod B->C.enabled=true").unwrap(), "prod");
         assert_eq!(alias(NO_PREFIX).unwrap(), "");
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_names_of_keys_are_obeyed_with_a_warning() {
+    fn deprecated_keys_apply_with_a_warning() {
         assert_eq!(old_keys::successor("topics.blacklist"), Some("topics.exclude"));
         for (prefix, (old, new)) in
             ["", "A->B."].into_iter().flat_map(|prefix| old_keys::renamed().into_iter().map(move |keys| (prefix, keys)))
@@ -361,13 +361,13 @@ mod tests {
     }
 
     #[test]
-    fn the_port_of_the_metrics_takes_no_guard() {
+    fn the_metrics_listener_rejects_security_settings() {
         assert_eq!(plan("metrics.listener=h:1", &[]).unwrap().metrics.as_deref(), Some("h:1"));
         assert!(plan("metrics.listener=h:1 metrics.password=p", &[]).is_err() && plan("metrics.listener=https://h:1", &[]).is_err());
     }
 
     #[test]
-    fn each_key_without_effect_is_named() {
+    fn unused_keys_are_reported() {
         let usual = plan("", &[]).unwrap().warnings.len();
         let keys = "topcs A->B.topcs A->D.topics B->A.topics A.topics A.fetch.min.bytes A.consumer.fetch.min.byts producer.acks listeners \
                     A->B.producer.acks exactly.once.source.support A->B.source.cluster.linger.ms";
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_is_refused_only_if_a_topic_would_go_around_without_end() {
+    fn a_cycle_is_rejected_only_if_a_topic_would_loop_forever() {
         let is_refused = |lines: &str| plan(lines, &[]).err().is_some_and(|error| error.to_string().contains("in a circle"));
         assert!(is_refused(&format!("{IDENTITY} B->A.enabled=true")));
         assert!(is_refused(&format!("{IDENTITY} B->C.enabled=true C->A.enabled=true C->A.topics=orders")));

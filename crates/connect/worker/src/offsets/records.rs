@@ -33,12 +33,12 @@ fn as_hash_map(map: &JsonMap) -> Value {
     Value::Object(fields.into_iter().map(|(name, value)| (name.clone(), value.clone())).collect())
 }
 
-fn usual_key(connector: &str, partition: &JsonMap) -> Vec<u8> {
+fn canonical_key(connector: &str, partition: &JsonMap) -> Vec<u8> {
     json!([connector, as_hash_map(partition)]).to_string().into_bytes()
 }
 
 #[derive(Default)]
-pub(super) struct Stored {
+pub(super) struct StoredOffsets {
     /// The source partitions by their canonical keys.
     partitions: BTreeMap<Vec<u8>, Row>,
 }
@@ -51,12 +51,12 @@ struct Row {
     keys: Vec<Vec<u8>>,
 }
 
-impl Stored {
+impl StoredOffsets {
     /// Adds the entries of a store. They replace those of a store that was added earlier.
     pub(super) fn add(&mut self, connector: &str, entries: Entries) {
         for (key, value) in entries {
             let Some((_, partition)) = parse_key(&key).filter(|(name, _)| name == connector) else { continue };
-            let row = self.partitions.entry(usual_key(connector, &partition)).or_default();
+            let row = self.partitions.entry(canonical_key(connector, &partition)).or_default();
             (row.partition, row.value) = (partition, value);
             if !row.keys.contains(&key) {
                 row.keys.push(key);
@@ -87,7 +87,7 @@ impl Stored {
 
     /// Appends the records that give a partition an offset, or remove it.
     pub(super) fn change(&self, connector: &str, partition: &JsonMap, offset: Option<&JsonMap>, changes: &mut Vec<Change>) {
-        let (key, value) = (usual_key(connector, partition), offset.map(|offset| as_hash_map(offset).to_string().into_bytes()));
+        let (key, value) = (canonical_key(connector, partition), offset.map(|offset| as_hash_map(offset).to_string().into_bytes()));
         match self.partitions.get(&key) {
             Some(row) => changes.extend(row.keys.iter().map(|key| (key.clone(), value.clone()))),
             None => changes.push((key, value)),
@@ -97,7 +97,7 @@ impl Stored {
 
 /// Reads any bytes as a file of offsets.
 pub fn fuzz(bytes: &[u8]) {
-    let mut stored = Stored::default();
+    let mut stored = StoredOffsets::default();
     stored.add("c", fuzz_map(bytes).unwrap_or_default());
     drop(stored.offsets());
 }
@@ -110,7 +110,7 @@ mod tests {
         serde_json::from_str(text).expect("an object")
     }
 
-    fn keys(stored: &Stored, partition: &str) -> Vec<String> {
+    fn keys(stored: &StoredOffsets, partition: &str) -> Vec<String> {
         let mut changes = Vec::new();
         stored.change("c", &map(partition), None, &mut changes);
         changes.into_iter().map(|(key, _)| String::from_utf8(key).expect("text")).collect()
@@ -118,23 +118,23 @@ mod tests {
 
     #[test]
     fn a_key_has_the_order_of_javas_hash_map() {
-        let written = keys(&Stored::default(), r#"{"topic":"t","partition":0,"cluster":"A"}"#);
+        let written = keys(&StoredOffsets::default(), r#"{"topic":"t","partition":0,"cluster":"A"}"#);
         assert_eq!(written, [r#"["c",{"cluster":"A","partition":0,"topic":"t"}]"#]);
-        assert_eq!(keys(&Stored::default(), r#"{"table":"t","protocol":"1"}"#), [r#"["c",{"protocol":"1","table":"t"}]"#]);
-        assert_eq!(keys(&Stored::default(), r#"{"a":1,"p":2}"#), [r#"["c",{"p":2,"a":1}]"#]);
+        assert_eq!(keys(&StoredOffsets::default(), r#"{"table":"t","protocol":"1"}"#), [r#"["c",{"protocol":"1","table":"t"}]"#]);
+        assert_eq!(keys(&StoredOffsets::default(), r#"{"a":1,"p":2}"#), [r#"["c",{"p":2,"a":1}]"#]);
     }
 
     #[test]
     fn a_stored_key_in_another_order_is_read_and_replaced() {
-        let (mut stored, key) = (Stored::default(), r#"["c",{"a":1,"p":2}]"#);
+        let (mut stored, key) = (StoredOffsets::default(), r#"["c",{"a":1,"p":2}]"#);
         stored.add("c", [(key.into(), r#"{"n":7}"#.into()), (r#"["d",{"a":1}]"#.into(), "x".into()), ("junk".into(), "x".into())].into());
         assert_eq!(stored.offsets().expect("offsets").iter().collect::<Vec<_>>(), [(&map(r#"{"p":2,"a":1}"#), &map(r#"{"n":7}"#))]);
         assert_eq!(keys(&stored, r#"{"p":2,"a":1}"#), [key]);
     }
 
     #[test]
-    fn a_damaged_offset_is_not_taken_for_none() {
-        let mut stored = Stored::default();
+    fn a_corrupt_offset_is_not_treated_as_missing() {
+        let mut stored = StoredOffsets::default();
         stored.add("c", [(r#"["c",{"a":1}]"#.into(), "{".into())].into());
         assert!(stored.offsets().is_err());
     }

@@ -16,19 +16,19 @@ use ottla_connect_core::storage::{Entries, InternalTopic, LogClients, MapFile, T
 use ottla_wire::internal::sync::Mutex;
 use tokio::time::timeout;
 
-use super::records::{Change, OffsetChanges, Stored, parse_key};
+use super::records::{Change, OffsetChanges, StoredOffsets, parse_key};
 
 /// How long a read, or a user's change, may take. A read waits for open transactions, which end
 /// after a minute unless a connector has another timeout.
-const LIMIT: Duration = Duration::from_secs(80);
+const TIMEOUT: Duration = Duration::from_secs(80);
 
-type Table = Arc<Mutex<HashMap<String, Entries>>>;
+type EntriesByConnector = Arc<Mutex<HashMap<String, Entries>>>;
 
 /// The partition and the timestamp of the last record of each key.
 #[derive(Default)]
-struct Places(HashMap<Vec<u8>, (i32, i64)>);
+struct LatestRecords(HashMap<Vec<u8>, (i32, i64)>);
 
-impl Places {
+impl LatestRecords {
     /// A key moves when its topic gets more partitions. Only the timestamps then order its records.
     ///
     /// Differs: Java takes the one that it happens to read last.
@@ -44,13 +44,13 @@ impl Places {
 
 enum Backing {
     File(MapFile),
-    Topic { name: String, log: Box<TopicLog>, table: Table },
+    Topic { name: String, log: Box<TopicLog>, table: EntriesByConnector },
 }
 
 impl Backing {
     async fn topic(topic: &InternalTopic, clients: &LogClients) -> Result<Backing> {
-        let table = Table::default();
-        let (shared, mut places) = (table.clone(), Places::default());
+        let table = EntriesByConnector::default();
+        let (shared, mut places) = (table.clone(), LatestRecords::default());
         let apply = move |records: &[ConsumerRecord]| {
             let mut table = shared.lock();
             for record in records {
@@ -74,7 +74,7 @@ impl Backing {
             Backing::File(file) => file.read().await,
             Backing::Topic { name, log, table } => {
                 let reason = "the brokers are unreachable, or a transaction in it is still open";
-                timeout(LIMIT, log.read_to_end()).await.map_err(|_| ConnectError::retriable(format!("cannot read {name}: {reason}")))??;
+                timeout(TIMEOUT, log.read_to_end()).await.map_err(|_| ConnectError::retriable(format!("cannot read {name}: {reason}")))??;
                 Ok(table.lock().get(connector).cloned().unwrap_or_default())
             }
         }
@@ -117,7 +117,7 @@ impl OffsetStore {
 
     /// Leaves out a connector's own topic, and so needs no config.
     pub(crate) async fn by_name(&self, connector: &str) -> Result<Offsets> {
-        let mut stored = Stored::default();
+        let mut stored = StoredOffsets::default();
         stored.add(connector, self.0.read(connector).await?);
         stored.offsets()
     }
@@ -136,7 +136,7 @@ impl OffsetStore {
             }
         }
         let (connector, write_limit) = (config.values.string("name").to_owned(), config.worker.values().millis("offset.flush.timeout.ms"));
-        Ok(ConnectorOffsets { connector, of_worker: &self.0, own, stored: Stored::default(), write_limit })
+        Ok(ConnectorOffsets { connector, of_worker: &self.0, own, stored: StoredOffsets::default(), write_limit })
     }
 }
 
@@ -146,7 +146,7 @@ pub(crate) struct ConnectorOffsets<'a> {
     of_worker: &'a Backing,
     own: Option<Backing>,
     /// The result of the last read.
-    stored: Stored,
+    stored: StoredOffsets,
     write_limit: Duration,
 }
 
@@ -161,7 +161,7 @@ impl ConnectorOffsets<'_> {
     }
 
     async fn load(&mut self) -> Result<()> {
-        let mut stored = Stored::default();
+        let mut stored = StoredOffsets::default();
         stored.add(&self.connector, self.of_worker.read(&self.connector).await?);
         if let Some(own) = &self.own {
             stored.add(&self.connector, own.read(&self.connector).await?);
@@ -215,8 +215,8 @@ impl ConnectorOffsets<'_> {
         offsets.iter().for_each(|(partition, offset)| self.stored.change(&self.connector, partition, offset.as_ref(), &mut changes));
         // The worker's store comes first. Otherwise a failure in between would bring back its copy
         // of an offset that the connector's topic has lost.
-        self.of_worker.write(changes.clone(), LIMIT).await?;
-        if let Some(own) = &self.own { own.write(changes, LIMIT).await } else { Ok(()) }
+        self.of_worker.write(changes.clone(), TIMEOUT).await?;
+        if let Some(own) = &self.own { own.write(changes, TIMEOUT).await } else { Ok(()) }
     }
 }
 
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn timestamps_order_the_records_of_a_key_only_across_partitions() {
-        let mut places = Places::default();
+        let mut places = LatestRecords::default();
         let taken = [(3, 20), (0, 10), (3, 15), (0, 16)].map(|(partition, timestamp)| places.is_newest(b"k", partition, timestamp));
         assert_eq!(taken, [true, false, true, true]);
     }

@@ -8,7 +8,7 @@ use std::fmt::Write;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ottla_connect_api::{Config, ConnectError, Data, Result, SinkRecord, TopicPartition, Value};
-use ottla_connector_kit::bad_records::{misshapen, missing_field};
+use ottla_connector_kit::bad_records::{shape_error, missing_field};
 use ottla_connector_kit::keys::{Checked, problem};
 use ottla_java::time::{DateTimeFormatter, Temporal, ZoneId};
 
@@ -114,7 +114,7 @@ impl Layout {
                     Value::Date(days) => Some(i64::from(*days) * 24 * HOUR_MS),
                     Value::String(text) => self.parse_time(text),
                     Value::Null => None,
-                    value => Some(value.as_i64().ok_or_else(|| misshapen(&given.record.value, unfit()))?),
+                    value => Some(value.as_i64().ok_or_else(|| shape_error(&given.record.value, unfit()))?),
                 };
                 time_ms.ok_or_else(|| ConnectError::data(unfit()))
             }
@@ -135,7 +135,7 @@ impl Layout {
                 for name in names {
                     let value = field(&given.record.value, name)?;
                     if !matches!(value, Value::String(_) | Value::Boolean(_) | Value::Null) && value.as_i64().is_none() {
-                        return Err(misshapen(
+                        return Err(shape_error(
                             &given.record.value,
                             format!("the field {name} is neither a string, an integer nor a boolean"),
                         ));
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_those_of_the_original() {
+    fn object_names_match_confluent() {
         let (usual, record) = (layout(&[]).unwrap(), record("t", "2026-12-31T23:59:59+01:00"));
         assert_eq!(
             usual.name(&usual.folder(&record, 0).unwrap(), &record.origin.partition, 42),
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_are_those_of_joda_time() {
+    fn folder_names_match_joda_time() {
         let by_time = [("partitioner.class", "TimeBasedPartitioner"), ("partition.duration.ms", "1")];
         for line in include_str!("../../../../../tests/golden/dates/joda.jsonl").lines() {
             let (pattern, zone, time_ms, text): (String, String, i64, String) = serde_json::from_str(line).unwrap();
@@ -284,7 +284,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_record_cannot_leave_its_folder(topic in "[./\\\\%a\\x00]{0,4}", value in "[./\\\\%a\\x00]{0,6}") {
+        fn record_fields_cannot_cause_path_traversal(topic in "[./\\\\%a\\x00]{0,4}", value in "[./\\\\%a\\x00]{0,6}") {
             let layout = layout(&[("partitioner.class", "FieldPartitioner"), ("partition.field.name", "f")]).unwrap();
             let folder = layout.folder(&record(&topic, &value), 0).unwrap();
             prop_assert!(clean(&folder) == Ok(folder.clone()) && folder.split('/').count() == 3 && !folder.contains(['\0', '\\']));
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_of_the_wrong_type_by_its_schema_is_not_a_bad_record() {
+    fn a_mistyped_time_field_in_the_schema_is_not_a_data_error() {
         use ottla_connect_api::{Field, SchemaRef, Struct};
         let (layout, mut record) = (layout(&[("timestamp.extractor", "RecordField"), ("timestamp.field", "f")]).unwrap(), record("t", ""));
         let schema: SchemaRef = Schema::structure(vec![Field::new("f", Schema::new(Type::Float64).with_optional(true))]).into();

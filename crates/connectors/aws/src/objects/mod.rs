@@ -11,7 +11,7 @@ mod tests;
 
 use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigKey, ConfigProblem, ConfigType, Connector, Context, Properties, Result, SinkConnector, SinkTask};
-use ottla_connector_kit::keys::{Checked, choice, flag, lacking, list, number, refusal, text};
+use ottla_connector_kit::keys::{Checked, choice, flag, default_only, list, number, config_error, text};
 
 use self::format::Format;
 use self::layout::Layout;
@@ -48,11 +48,11 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     number("filename.offset.zero.pad.width", "10", 0, "The digits of the offset in a name.").between(0, 19),
     choice("behavior.on.null.values", &["fail", "ignore"], "How to handle a record with a null value."),
     flag("enable.conditional.writes", "true", "Whether the task fails before it replaces an object that holds other records."),
-    lacking("directory.delim", "/", "folders are separated by slashes"),
-    lacking("schema.compatibility", "NONE", "records are not projected to another schema; a new schema begins new objects"),
-    lacking("schema.generator.class", GENERATOR, "there is no Hive integration: remove the key"),
-    lacking("store.kafka.keys", "false", "only values are stored"),
-    lacking("store.kafka.headers", "false", "only values are stored"),
+    default_only("directory.delim", "/", "folders are separated by slashes"),
+    default_only("schema.compatibility", "NONE", "records are not projected to another schema; a new schema begins new objects"),
+    default_only("schema.generator.class", GENERATOR, "there is no Hive integration: remove the key"),
+    default_only("store.kafka.keys", "false", "only values are stored"),
+    default_only("store.kafka.headers", "false", "only values are stored"),
 ];
 
 /// Holds a function that creates the store without connecting to it.
@@ -80,7 +80,7 @@ impl Connector for ObjectSink {
 #[async_trait]
 impl SinkConnector for ObjectSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
-        let (mut store, format, layout) = self.parts(config, context.clone()).map_err(refusal)?;
+        let (mut store, format, layout) = self.parts(config, context.clone()).map_err(config_error)?;
         let checked = store.check().await;
         checked.map_err(|error| error.context(format!("Cannot use {}", store.describe(""))))?;
         Ok(Box::new(ObjectTask::new(config, store, format, layout, context)))

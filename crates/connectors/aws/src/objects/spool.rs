@@ -106,7 +106,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
-        fn each_object_has_its_records_whenever_the_spool_spills(steps in prop::collection::vec(("[abc]", ".{0,9}", any::<bool>()), 0..30)) {
+        fn spilling_at_any_point_preserves_object_contents(steps in prop::collection::vec(("[abc]", ".{0,9}", any::<bool>()), 0..30)) {
             let (mut spool, mut expected) = (Spool::default(), BTreeMap::<String, (i64, String)>::new());
             for (offset, (folder, text, spills)) in (0..).zip(steps) {
                 expected.entry(folder.clone()).or_insert((offset, String::new())).1 += &text;

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use ottla_connect_api::{
     Config, ConnectError, Context, ErrorKind, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition,
 };
-use ottla_connector_kit::bad_records::{OnBadRecord, Stops, null_value, skipped_tombstone};
+use ottla_connector_kit::bad_records::{OnBadRecord, FatalOffsets, null_value, skipped_tombstone};
 use ottla_connector_kit::time_slice;
 use ottla_wire::internal::SharedSort;
 
@@ -29,7 +29,7 @@ const MAX_OPEN_BYTES: u64 = 4 << 30;
 const MAX_OPEN_OBJECTS: usize = 1000;
 
 /// The records of a partition since its last rotation.
-struct Open {
+struct OpenPartition {
     spool: Spool,
     first_offset: i64,
     last_offset: i64,
@@ -43,7 +43,7 @@ struct Open {
 
 /// A timed-out `put`'s progress in a partition. The worker redelivers those records.
 #[derive(Default)]
-struct Ahead {
+struct PartialPut {
     last_offset: i64,
     /// The bad records, by their offsets.
     errors: BTreeMap<i64, ConnectError>,
@@ -57,16 +57,16 @@ pub(super) struct ObjectTask {
     flush_size: usize,
     interval_ms: Option<i64>,
     schedule_ms: Option<i64>,
-    cuts_at_new_period: bool,
+    rotates_per_period: bool,
     max_objects: usize,
     skips_nulls: bool,
     checks_existing: bool,
     time_slice: Duration,
     on_bad: OnBadRecord,
-    stops: Stops,
-    open: BTreeMap<TopicPartition, Open>,
-    ahead: BTreeMap<TopicPartition, Ahead>,
-    cuts: u64,
+    stops: FatalOffsets,
+    open: BTreeMap<TopicPartition, OpenPartition>,
+    ahead: BTreeMap<TopicPartition, PartialPut>,
+    rotations: u64,
     memory_bytes: usize,
 }
 
@@ -78,16 +78,16 @@ impl ObjectTask {
             flush_size: config.count("flush.size"),
             interval_ms,
             schedule_ms: positive("rotate.schedule.interval.ms"),
-            cuts_at_new_period: interval_ms.is_some() && layout.is_by_time() && config.boolean("rotate.file.on.partition.change"),
+            rotates_per_period: interval_ms.is_some() && layout.is_by_time() && config.boolean("rotate.file.on.partition.change"),
             max_objects: positive("partitioner.max.open.files").map_or(MAX_OPEN_OBJECTS, |number| number as usize),
             skips_nulls: config.string("behavior.on.null.values") == "ignore",
             checks_existing: config.boolean("enable.conditional.writes"),
             time_slice: time_slice::of(config),
             on_bad: OnBadRecord::new(config, "fail"),
-            stops: Stops::default(),
+            stops: FatalOffsets::default(),
             open: BTreeMap::new(),
             ahead: BTreeMap::new(),
-            cuts: 0,
+            rotations: 0,
             memory_bytes: 0,
             context,
             store,
@@ -106,15 +106,15 @@ impl ObjectTask {
         let folder = self.layout.folder(given, time_ms)?;
         bytes.clear();
         self.format.write(data, bytes)?;
-        let ends_before = |open: &Open| {
+        let ends_before = |open: &OpenPartition| {
             let is_new_object = !open.spool.has(&folder);
             offset <= open.last_offset
                 || !is_same_schema(&open.schema, &data.schema)
                 || self.interval_ms.is_some_and(|interval_ms| time_ms.saturating_sub(open.first_time_ms) >= interval_ms)
-                || (is_new_object && (self.cuts_at_new_period || open.spool.object_count() >= self.max_objects))
+                || (is_new_object && (self.rotates_per_period || open.spool.object_count() >= self.max_objects))
         };
         if self.open.get(partition).is_some_and(ends_before) {
-            self.cut(partition).await?;
+            self.rotate(partition).await?;
         }
         if !self.open.contains_key(partition) {
             let scheduled = self.schedule_ms.map(|interval_ms| self.layout.next_on_schedule(now_ms, interval_ms));
@@ -122,14 +122,14 @@ impl ObjectTask {
             let due_ms = scheduled.into_iter().chain(elapsed).min().unwrap_or(i64::MAX);
             let (spool, schema) = (Spool::default(), data.schema.clone());
             let open =
-                Open { spool, first_offset: offset, last_offset: offset, records: 0, bytes: 0, schema, first_time_ms: time_ms, due_ms };
+                OpenPartition { spool, first_offset: offset, last_offset: offset, records: 0, bytes: 0, schema, first_time_ms: time_ms, due_ms };
             self.open.insert(partition.clone(), open);
         }
         let open = self.open.get_mut(partition).expect("it was just added");
         self.memory_bytes += open.spool.append(folder, offset, bytes);
         (open.last_offset, open.records, open.bytes) = (offset, open.records + 1, open.bytes + bytes.len() as u64);
         if open.records >= self.flush_size || open.bytes >= MAX_OPEN_BYTES {
-            self.cut(partition).await?;
+            self.rotate(partition).await?;
         }
         while self.memory_bytes > MAX_MEMORY_BYTES {
             self.spill().await?;
@@ -138,7 +138,7 @@ impl ObjectTask {
     }
 
     /// Marks records as handled, because adding one twice would shift the object boundaries.
-    fn note_ahead(&mut self, done: &[SinkRecord], rejections: Vec<Rejection>) {
+    fn record_partial_put(&mut self, done: &[SinkRecord], rejections: Vec<Rejection>) {
         for SinkRecord { origin, .. } in done {
             let ahead = self.ahead.entry(TopicPartition::clone(&origin.partition)).or_default();
             ahead.last_offset = ahead.last_offset.max(origin.offset);
@@ -161,10 +161,10 @@ impl ObjectTask {
 
     /// Writes the open objects of a partition. After an error the records are gone from the task, so
     /// it must fail, and its successor reads them again.
-    async fn cut(&mut self, partition: &TopicPartition) -> Result<()> {
-        let Some(Open { spool, schema, .. }) = self.open.remove(partition) else { return Ok(()) };
+    async fn rotate(&mut self, partition: &TopicPartition) -> Result<()> {
+        let Some(OpenPartition { spool, schema, .. }) = self.open.remove(partition) else { return Ok(()) };
         self.memory_bytes -= spool.memory_bytes();
-        self.cuts += 1;
+        self.rotations += 1;
         for (folder, first_offset, content) in spool.into_objects() {
             let name = self.layout.name(&folder, partition, first_offset);
             let written = self.write(&name, &schema, content).await;
@@ -203,13 +203,13 @@ impl SinkTask for ObjectTask {
             self.open.iter().filter(|(_, open)| open.due_ms <= now_ms).map(|(key, open)| (open.due_ms, key.clone())).collect();
         due.shared_sort();
         for (_, partition) in &due {
-            self.cut(partition).await?;
+            self.rotate(partition).await?;
             // A schedule makes all partitions due at once. The next call rotates the rest.
             if began.elapsed() >= self.time_slice {
                 break;
             }
         }
-        let (mut rejections, mut bytes, cuts_before) = (Vec::new(), Vec::new(), self.cuts);
+        let (mut rejections, mut bytes, cuts_before) = (Vec::new(), Vec::new(), self.rotations);
         for (index, record) in records.iter().enumerate() {
             let offset = record.origin.offset;
             if let Some(ahead) = self.ahead.get(&*record.origin.partition).filter(|ahead| offset <= ahead.last_offset) {
@@ -220,8 +220,8 @@ impl SinkTask for ObjectTask {
                 continue;
             }
             // One poll may cause hundreds of rotations. Let the worker poll, and then retry.
-            if self.cuts > cuts_before && began.elapsed() >= self.time_slice {
-                self.note_ahead(&records[..index], rejections);
+            if self.rotations > cuts_before && began.elapsed() >= self.time_slice {
+                self.record_partial_put(&records[..index], rejections);
                 let count = records.len();
                 return Err(ConnectError::retriable(format!("only {index} of {count} records took half of max.poll.interval.ms")));
             }

@@ -34,7 +34,7 @@ fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[tokio::test]
-async fn a_put_that_runs_out_of_time_goes_on_where_it_was() {
+async fn a_timed_out_put_resumes_where_it_stopped() {
     let value = |n: i64| if n == 3 { Value::Null } else { Value::Int64(n) };
     let records: Vec<SinkRecord> = (0..12).map(|offset| record(0, offset, value(offset))).collect();
     let (calm, slow) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -81,7 +81,7 @@ async fn a_task_that_is_killed_at_any_point_leaves_the_same_files() {
 }
 
 #[tokio::test]
-async fn a_topic_that_was_made_again_does_not_replace_the_old_files() {
+async fn a_recreated_topic_does_not_overwrite_old_files() {
     for format in [("format.class", "JsonFormat"), ("s3.compression.type", "gzip"), ("format.class", "AvroFormat")] {
         let (root, pairs) = (tempfile::tempdir().unwrap(), [("flush.size", "1"), format]);
         // A replay may end an object earlier.
@@ -95,7 +95,7 @@ async fn a_topic_that_was_made_again_does_not_replace_the_old_files() {
 }
 
 #[tokio::test]
-async fn records_that_exceed_the_memory_come_back_in_order() {
+async fn spilled_records_keep_their_order() {
     let root = tempfile::tempdir().unwrap();
     let mut task = task(root.path(), &[("format.class", "ByteArrayFormat"), ("format.bytearray.separator", "")]).await;
     let value = |offset: i64| offset.to_string().repeat(2 << 20);
@@ -107,7 +107,7 @@ async fn records_that_exceed_the_memory_come_back_in_order() {
 }
 
 #[tokio::test]
-async fn slow_cuts_by_the_clock_are_spread_over_several_calls() {
+async fn slow_scheduled_rotations_are_spread_over_several_puts() {
     let root = tempfile::tempdir().unwrap();
     let mut task = task(root.path(), &[("rotate.interval.ms", "1"), ("consumer.override.max.poll.interval.ms", "1")]).await;
     task.put(&[0, 1, 2].map(|partition| record(partition, 0, "a"))).await.unwrap();

@@ -9,22 +9,22 @@ use ottla_connect_api::{ConnectError, ErrorKind, Record, Result, Value};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::task::AbortHandle;
 
-use super::names::Readable;
+use super::names::CapturedTable;
 use super::plan::{Definition, Plan};
 use super::queue::Job;
-use super::read::{Chunk, Found, Read, Reader, read};
+use super::read::{Chunk, ReadResult, Read, Reader, read};
 use super::snapshots::Snapshots;
-use crate::events::{Change, Events, Place};
+use crate::events::{Change, Events, ChangePosition};
 use crate::filter::TableId;
 use crate::table::Table;
-use crate::window::Spoiled;
+use crate::window::RereadReason;
 
 const CHUNK_SIZE: &str = "incremental.snapshot.chunk.size";
 /// The poll interval for snapshot requests and signals.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(5);
 /// How long a snapshot may stall before the status shows the reason.
-const PATIENCE: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum reads of a chunk whose rows cannot be matched with concurrent changes.
 const ATTEMPTS: u32 = 30;
 
@@ -63,9 +63,9 @@ pub struct Chunks<R: Reader> {
     /// The reader, while it is idle.
     reader: Option<R>,
     stage: Stage<R>,
-    turn: Option<Turn>,
+    active: Option<ActiveTable>,
     has_checked_signal_table: bool,
-    next_look: Instant,
+    next_poll: Instant,
     /// When the current stage began.
     since: Instant,
     /// The failures since the last success, and when the next attempt may begin.
@@ -76,12 +76,12 @@ pub struct Chunks<R: Reader> {
 enum Stage<R: Reader> {
     Idle,
     /// Looking up the tables for the commands with these ids.
-    Listing(Vec<String>, Background<(R, Vec<Readable>)>),
+    Listing(Vec<String>, Background<(R, Vec<CapturedTable>)>),
     Reading(Background<(R, Read<R>)>),
     Waiting(Read<R>),
 }
 
-struct Turn {
+struct ActiveTable {
     job: Job,
     table: TableId,
     plan: Option<Arc<Plan>>,
@@ -120,13 +120,13 @@ impl<T> Drop for Background<T> {
 impl<R: Reader> Chunks<R> {
     pub fn new(snapshots: Snapshots) -> Chunks<R> {
         let (now, has_checked_signal_table) = (Instant::now(), snapshots.signal_table().is_none());
-        let (reader, stage, turn) = (None, Stage::Idle, None);
-        Chunks { snapshots, reader, stage, turn, has_checked_signal_table, next_look: now, since: now, failures: 0, not_before: now }
+        let (reader, stage, active) = (None, Stage::Idle, None);
+        Chunks { snapshots, reader, stage, active, has_checked_signal_table, next_poll: now, since: now, failures: 0, not_before: now }
     }
 
     /// Returns whether [`Chunks::step`] has work. Cheap enough to call per transaction.
     pub fn is_due(&self, now: Instant, has_passed: impl FnOnce(&R::Mark) -> bool) -> bool {
-        now >= self.next_look
+        now >= self.next_poll
             || match &self.stage {
                 Stage::Idle => false,
                 Stage::Listing(_, work) => work.task.is_finished(),
@@ -139,48 +139,48 @@ impl<R: Reader> Chunks<R> {
     /// wakes the stream when that ends, so the waits grow with its age.
     pub fn longest_wait(&self, now: Instant) -> Option<Duration> {
         let wait = (now.saturating_duration_since(self.since) / 4).max(Duration::from_millis(1));
-        (matches!(self.stage, Stage::Listing(..) | Stage::Reading(_)) && wait < LOOK).then_some(wait)
+        (matches!(self.stage, Stage::Listing(..) | Stage::Reading(_)) && wait < POLL_INTERVAL).then_some(wait)
     }
 
     /// Appends the records of a chunk, if one is ready. They must be in the next batch.
     pub fn step(&mut self, log: &mut impl Log<Reader = R>, now: Instant, out: &mut Vec<Record>) {
         // Time in which the worker does not poll, as when paused, is not a snapshot stall.
-        if let Some(turn) = self.turn.as_mut().filter(|_| now > self.next_look + PATIENCE / 4) {
-            turn.last_progress = now;
+        if let Some(active) = self.active.as_mut().filter(|_| now > self.next_poll + STALL_TIMEOUT / 4) {
+            active.last_progress = now;
         }
-        self.next_look = now + LOOK;
+        self.next_poll = now + POLL_INTERVAL;
         self.snapshots.take_requests();
-        self.take_turn(log, now);
+        self.select_job(log, now);
         self.collect(log, now);
         match std::mem::replace(&mut self.stage, Stage::Idle) {
             Stage::Waiting(read) if log.has_passed(&read.mark) => self.finish(read, log, now, out),
             // A new command should not wait for a lagging stream, and this read is cheap to repeat.
-            Stage::Waiting(Read { found: Found::Definition(_), .. }) if !self.snapshots.orders().is_empty() => {}
+            Stage::Waiting(Read { found: ReadResult::Definition(_), .. }) if !self.snapshots.orders().is_empty() => {}
             stage @ Stage::Waiting(_) => {
                 self.stage = stage;
-                self.stands_still(log, now, "it waits until the stream has caught up with the server");
+                self.report_stall(log, now, "it waits until the stream has caught up with the server");
             }
             stage => self.stage = stage,
         }
         if matches!(self.stage, Stage::Idle) {
             log.events().window.close();
-            self.take_turn(log, now);
+            self.select_job(log, now);
             self.begin(log, now);
         }
     }
 
     /// Switches to the queue's current job, which a signal may have changed.
-    fn take_turn(&mut self, log: &mut impl Log<Reader = R>, now: Instant) {
+    fn select_job(&mut self, log: &mut impl Log<Reader = R>, now: Instant) {
         let current = self.snapshots.current().and_then(|job| Some((job.table()?, job)));
-        match (&mut self.turn, current) {
-            (Some(turn), Some((table, job))) if turn.table == table && turn.job.id == job.id => turn.job = job,
+        match (&mut self.active, current) {
+            (Some(active), Some((table, job))) if active.table == table && active.job.id == job.id => active.job = job,
             (None, None) => {}
             (_, current) => {
                 if !matches!(self.stage, Stage::Listing(..)) {
                     self.stage = Stage::Idle;
                 }
-                self.turn = current.map(|(table, job)| Turn { job, table, plan: None, room: usize::MAX, last_progress: now, unmatched: 0 });
-                if let Some(Turn { table, job, .. }) = &self.turn {
+                self.active = current.map(|(table, job)| ActiveTable { job, table, plan: None, room: usize::MAX, last_progress: now, unmatched: 0 });
+                if let Some(ActiveTable { table, job, .. }) = &self.active {
                     self.check_own_query(table, job, log.events());
                 }
             }
@@ -190,9 +190,9 @@ impl<R: Reader> Chunks<R> {
     fn check_own_query(&self, table: &TableId, job: &Job, events: &mut Events) {
         let (name, listed) = (table.to_string(), self.snapshots.config().list("snapshot.select.statement.overrides"));
         if job.condition.is_none() && listed.iter().any(|listed| crate::filter::unquoted(listed) == name) {
-            let cure = "a signal with additional-conditions limits them";
+            let suggested_fix = "a signal with additional-conditions limits them";
             events.warn_once(&format!(
-                "all rows of {name} are read, as only a full snapshot has snapshot.select.statement.overrides: {cure}"
+                "all rows of {name} are read, as only a full snapshot has snapshot.select.statement.overrides: {suggested_fix}"
             ));
         }
     }
@@ -206,7 +206,7 @@ impl<R: Reader> Chunks<R> {
         if !orders.is_empty() || !self.has_checked_signal_table {
             let mut reader = self.reader.take().unwrap_or_else(|| log.reader());
             self.stage = Stage::Listing(orders, Background::spawn(async move { reader.tables().await.map(|tables| (reader, tables)) }));
-        } else if let Some(Turn { job, table, plan, room, .. }) = &self.turn {
+        } else if let Some(ActiveTable { job, table, plan, room, .. }) = &self.active {
             if let Some(plan) = plan {
                 log.events().window.open(plan.table.clone(), plan.identity.clone());
             }
@@ -239,7 +239,7 @@ impl<R: Reader> Chunks<R> {
                 }
             },
             Stage::Reading(work) => match work.take() {
-                None => return self.stands_still(log, now, "the server has not answered its query yet"),
+                None => return self.report_stall(log, now, "the server has not answered its query yet"),
                 Some(Ok((reader, read))) => {
                     (self.reader, self.stage) = (Some(reader), Stage::Waiting(read));
                     return;
@@ -249,16 +249,16 @@ impl<R: Reader> Chunks<R> {
             },
         };
         self.stage = Stage::Idle;
-        match &mut self.turn {
+        match &mut self.active {
             // A smaller chunk may avoid the lock or the timeout.
-            Some(turn) => turn.room = turn.room.min(self.snapshots.config().count(CHUNK_SIZE)).div_ceil(2),
+            Some(active) => active.room = active.room.min(self.snapshots.config().count(CHUNK_SIZE)).div_ceil(2),
             None if self.failures == ATTEMPTS / 3 => self.snapshots.warn(&format!("cannot look up the tables for a snapshot yet: {error}")),
             None => {}
         }
         self.retry(log, now, &error.to_string());
     }
 
-    fn check_signal_table(&mut self, tables: &[Readable]) {
+    fn check_signal_table(&mut self, tables: &[CapturedTable]) {
         let is_checked = std::mem::replace(&mut self.has_checked_signal_table, true);
         let Some(wanted) = self.snapshots.signal_table().filter(|_| !is_checked) else { return };
         let problem = match tables.iter().find(|table| table.id.to_string().eq_ignore_ascii_case(&wanted.to_string())) {
@@ -270,19 +270,19 @@ impl<R: Reader> Chunks<R> {
     }
 
     fn finish(&mut self, read: Read<R>, log: &mut impl Log<Reader = R>, now: Instant, out: &mut Vec<Record>) {
-        let place = std::mem::replace(&mut log.events().place, Place::Snapshot);
+        let place = std::mem::replace(&mut log.events().place, ChangePosition::Snapshot);
         let result = match read.found {
-            Found::Definition(definition) => self.plan(definition, read.described, log),
-            Found::Chunk(chunk) => self.send(chunk, read.described, log, now, out),
+            ReadResult::Definition(definition) => self.plan(definition, read.described, log),
+            ReadResult::Chunk(chunk) => self.send(chunk, read.described, log, now, out),
         };
         log.events().place = place;
         result.unwrap_or_else(|error| self.fail(&error));
     }
 
     fn plan(&mut self, definition: Definition, described: R::Described, log: &mut impl Log<Reader = R>) -> Result<()> {
-        let Some(turn) = &mut self.turn else { return Ok(()) };
-        let Converted { table, .. } = log.convert(&turn.table, described, &[], Vec::new())?;
-        turn.plan = Some(Arc::new(Plan::new(definition, table, turn.job.surrogate_key.as_deref())?));
+        let Some(active) = &mut self.active else { return Ok(()) };
+        let Converted { table, .. } = log.convert(&active.table, described, &[], Vec::new())?;
+        active.plan = Some(Arc::new(Plan::new(definition, table, active.job.surrogate_key.as_deref())?));
         Ok(())
     }
 
@@ -294,62 +294,62 @@ impl<R: Reader> Chunks<R> {
         now: Instant,
         out: &mut Vec<Record>,
     ) -> Result<()> {
-        let (Some(turn), Some(window)) = (&mut self.turn, log.events().window.close()) else { return Ok(()) };
-        let Some(plan) = turn.plan.clone() else { return Ok(()) };
-        turn.room = chunk.room;
+        let (Some(active), Some(window)) = (&mut self.active, log.events().window.close()) else { return Ok(()) };
+        let Some(plan) = active.plan.clone() else { return Ok(()) };
+        active.room = chunk.room;
         if let Some(spoiled) = window.spoiled {
             return self.read_again(spoiled, log, now);
         }
-        let Converted { table, rows, source } = log.convert(&turn.table, described, &plan.columns, chunk.rows)?;
-        let rows = window.sift(rows);
-        if self.snapshots.advance(&turn.job.id, rows.len(), chunk.cursor) {
+        let Converted { table, rows, source } = log.convert(&active.table, described, &plan.columns, chunk.rows)?;
+        let rows = window.reconcile(rows);
+        if self.snapshots.advance(&active.job.id, rows.len(), chunk.cursor) {
             // Reuse equal schemas, because converters cache by schema pointer.
             let is_same = table.envelope == plan.table.envelope && table.key_schema == plan.table.key_schema;
             let (table, events) = (if is_same { &*plan.table } else { &table }, log.events());
             rows.into_iter().for_each(|row| events.change(table, Change::Read(row), source.clone(), out));
-            (turn.last_progress, turn.unmatched, self.failures) = (now, 0, 0);
+            (active.last_progress, active.unmatched, self.failures) = (now, 0, 0);
         }
         Ok(())
     }
 
-    fn read_again(&mut self, spoiled: Spoiled, log: &mut impl Log<Reader = R>, now: Instant) -> Result<()> {
-        let Some(turn) = &mut self.turn else { return Ok(()) };
+    fn read_again(&mut self, spoiled: RereadReason, log: &mut impl Log<Reader = R>, now: Instant) -> Result<()> {
+        let Some(active) = &mut self.active else { return Ok(()) };
         let reason = match spoiled {
-            Spoiled::Replaced => "the table is truncated or altered during each query",
-            Spoiled::TooManyChanges => "too many rows change during each query",
-            Spoiled::OtherColumns => "its changes have other columns than the table: restart the task, and ask again",
-            Spoiled::Unidentified => {
+            RereadReason::Replaced => "the table is truncated or altered during each query",
+            RereadReason::TooManyChanges => "too many rows change during each query",
+            RereadReason::OtherColumns => "its changes have other columns than the table: restart the task, and ask again",
+            RereadReason::Unidentified => {
                 "it changes during each query, and its events do not tell which row: give it a primary key, or ask again when it is quiet"
             }
         };
-        if spoiled != Spoiled::TooManyChanges {
-            turn.plan = None;
+        if spoiled != RereadReason::TooManyChanges {
+            active.plan = None;
         }
-        turn.unmatched += u32::from(matches!(spoiled, Spoiled::OtherColumns | Spoiled::Unidentified));
-        if turn.unmatched >= ATTEMPTS {
+        active.unmatched += u32::from(matches!(spoiled, RereadReason::OtherColumns | RereadReason::Unidentified));
+        if active.unmatched >= ATTEMPTS {
             return Err(ConnectError::failed(reason));
         }
-        self.stands_still(log, now, reason);
+        self.report_stall(log, now, reason);
         Ok(())
     }
 
     fn retry(&mut self, log: &mut impl Log<Reader = R>, now: Instant, reason: &str) {
         // Retry the first failure at once: usually the server has closed an idle session.
         self.not_before = now + (Duration::from_millis(10) * ((1 << self.failures.min(10)) - 1)).min(LONGEST_BACKOFF);
-        (self.next_look, self.failures) = (self.next_look.min(self.not_before), self.failures + 1);
-        self.stands_still(log, now, reason);
+        (self.next_poll, self.failures) = (self.next_poll.min(self.not_before), self.failures + 1);
+        self.report_stall(log, now, reason);
     }
 
-    fn stands_still(&self, log: &mut impl Log<Reader = R>, now: Instant, reason: &str) {
-        if let Some(turn) = self.turn.as_ref().filter(|turn| now.saturating_duration_since(turn.last_progress) >= PATIENCE) {
-            log.events().warn_once(&format!("the snapshot of {} stands still: {reason}", turn.table));
+    fn report_stall(&self, log: &mut impl Log<Reader = R>, now: Instant, reason: &str) {
+        if let Some(active) = self.active.as_ref().filter(|active| now.saturating_duration_since(active.last_progress) >= STALL_TIMEOUT) {
+            log.events().warn_once(&format!("the snapshot of {} stands still: {reason}", active.table));
         }
     }
 
     fn fail(&mut self, error: &ConnectError) {
         self.stage = Stage::Idle;
-        if let Some(turn) = self.turn.take() {
-            self.snapshots.fail(&turn.job.id, &error.to_string());
+        if let Some(active) = self.active.take() {
+            self.snapshots.fail(&active.job.id, &error.to_string());
         }
     }
 }

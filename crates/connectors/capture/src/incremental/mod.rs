@@ -46,8 +46,8 @@ mod task;
 mod topic;
 
 pub use self::chunks::{Chunks, Converted, Log};
-pub use self::names::Readable;
+pub use self::names::CapturedTable;
 pub use self::plan::{Definition, SortColumn};
 pub use self::queue::Key;
-pub use self::read::{Piece, Reader, Scan};
+pub use self::read::{ChunkRows, Reader, Scan};
 pub use self::snapshots::Snapshots;

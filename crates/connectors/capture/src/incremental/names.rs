@@ -6,12 +6,12 @@ use ottla_connect_api::internal::SnapshotRequest;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::internal::SharedSort;
 
-use super::queue::{Condition, Job, Order};
+use super::queue::{Condition, Job, SnapshotCommand};
 use crate::filter::{TableId, unquoted};
 
 const SHOWN_NAMES: usize = 20;
 
-pub struct Readable {
+pub struct CapturedTable {
     pub id: TableId,
     /// The tables under whose names its changes come: itself, its partitions, or their root.
     pub parts: Vec<TableId>,
@@ -46,8 +46,8 @@ pub(super) struct Resolved {
     pub(super) failures: Vec<(SnapshotRequest, String)>,
 }
 
-pub(super) fn resolve(order: &Order, captured: &[Readable]) -> Resolved {
-    let tables: Vec<(String, &Readable)> = captured.iter().map(|table| (table.id.to_string(), table)).collect();
+pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Resolved {
+    let tables: Vec<(String, &CapturedTable)> = captured.iter().map(|table| (table.id.to_string(), table)).collect();
     let conditions: Vec<(Name, &Condition)> = order.conditions.iter().map(|it| (Name::new(&it.tables), it)).collect();
     let stopped: Vec<Name> = order.stopped.iter().map(|name| Name::new(name)).collect();
     let (mut resolved, mut taken, mut names) = (Resolved::default(), HashSet::new(), Vec::new());
@@ -87,7 +87,7 @@ pub(super) fn resolve(order: &Order, captured: &[Readable]) -> Resolved {
     resolved
 }
 
-type Named<'a> = (String, &'a Readable);
+type Named<'a> = (String, &'a CapturedTable);
 
 fn find<'a, 'b>(wanted: &str, is_signal: bool, tables: &'a [Named<'b>]) -> Result<Vec<&'a Named<'b>>, String> {
     let all = |test: &dyn Fn(&Named<'b>) -> bool| tables.iter().filter(|table| test(table)).collect::<Vec<_>>();
@@ -127,23 +127,23 @@ mod tests {
     use super::*;
 
     /// Returns each job as its parts and its condition, and each failure as its reason.
-    fn outcome(order: &Order) -> Vec<String> {
+    fn outcome(order: &SnapshotCommand) -> Vec<String> {
         let id = |name: &str| name.split_once('.').map(|(namespace, name)| TableId::new(namespace, name)).unwrap();
         let tables = [("a.t", "a.t"), ("b.t", "b.t"), ("a.log", "a.log1 a.log2"), ("a.log1", "a.log1"), ("a.log2", "a.log2")];
         let readable =
-            |(name, parts): (&str, &str)| Readable { id: id(name), parts: parts.split(' ').map(id).collect(), is_streamed: true };
+            |(name, parts): (&str, &str)| CapturedTable { id: id(name), parts: parts.split(' ').map(id).collect(), is_streamed: true };
         let Resolved { jobs, failures } = resolve(order, &tables.map(readable));
         let parts = |job: &Job| job.parts.iter().map(|(namespace, name)| format!("{namespace}.{name}")).collect::<Vec<_>>().join("+");
         let jobs = jobs.iter().map(|job| parts(job) + job.condition.as_deref().unwrap_or(""));
         jobs.chain(failures.into_iter().map(|(_, reason)| reason)).collect()
     }
 
-    fn order(names: &[&str], is_signal: bool) -> Order {
-        Order { names: names.iter().map(|name| (*name).to_owned()).collect(), is_signal, ..Order::default() }
+    fn order(names: &[&str], is_signal: bool) -> SnapshotCommand {
+        SnapshotCommand { names: names.iter().map(|name| (*name).to_owned()).collect(), is_signal, ..SnapshotCommand::default() }
     }
 
     #[test]
-    fn a_request_names_one_table_plainly() {
+    fn a_request_matches_one_table_by_literal_name() {
         assert_eq!(outcome(&order(&["b.t"], false)), ["b.t"]);
         assert_eq!(outcome(&order(&["log"], false)), ["a.log1+a.log2"]);
         assert_eq!(outcome(&order(&["t"], false)), ["several captured tables have that name: write a.t, b.t"]);

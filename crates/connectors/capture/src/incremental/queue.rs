@@ -25,7 +25,7 @@ pub(super) type Positions = BTreeMap<i32, i64>;
 #[serde(default)]
 pub(super) struct Queue {
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) orders: Vec<Order>,
+    pub(super) orders: Vec<SnapshotCommand>,
     /// A finished job stays until the worker knows of it, or a new task would restart it.
     pub(super) jobs: Vec<Job>,
     #[serde(rename = "paused")]
@@ -38,7 +38,7 @@ pub(super) struct Queue {
 /// A request or a signal whose tables have yet to be looked up.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Order {
+pub(super) struct SnapshotCommand {
     pub(super) id: String,
     pub(super) names: Vec<String>,
     pub(super) is_signal: bool,
@@ -81,7 +81,7 @@ pub(super) struct Cursor {
     pub(super) last: Key,
 }
 
-impl Order {
+impl SnapshotCommand {
     pub(super) fn request(&self) -> SnapshotRequest {
         SnapshotRequest { id: self.id.clone(), table: self.names.join(", ") }
     }
@@ -120,7 +120,7 @@ impl Queue {
                 text.filter(|text| !text.is_empty()).map(str::to_owned)
             };
             let conditions = field("additional_condition").map(|filter| Condition { tables: ".*".to_owned(), filter });
-            queue.orders.push(Order {
+            queue.orders.push(SnapshotCommand {
                 id: format!("debezium-{number:04}"),
                 names: vec![field("id")?],
                 is_signal: true,

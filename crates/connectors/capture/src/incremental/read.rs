@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_connect_api::{ConnectError, Result, async_trait};
 
-use super::names::Readable;
+use super::names::CapturedTable;
 use super::plan::{Definition, Plan};
 use super::queue::{Cursor, Job, Key};
 use crate::filter::TableId;
@@ -15,7 +15,7 @@ const CHUNK_BYTES: usize = 4 << 20;
 const ROW_BYTES: usize = 128;
 const CELL_BYTES: usize = 16;
 /// The maximum number of rows in a table without a key.
-const PIECE_ROWS: usize = 10_000;
+const MAX_KEYLESS_ROWS: usize = 10_000;
 
 /// A dedicated read-only database session. It is dropped after an error.
 #[async_trait]
@@ -28,7 +28,7 @@ pub trait Reader: Send + 'static {
     type Described: Send + 'static;
     type Row: Send + 'static;
 
-    async fn tables(&mut self) -> Result<Vec<Readable>>;
+    async fn tables(&mut self) -> Result<Vec<CapturedTable>>;
 
     /// Waits until queries see all of `floor`, and keeps the table from changing its definition.
     async fn open(&mut self, table: &TableId, floor: Self::Floor) -> Result<(Definition, Self::Described)>;
@@ -36,12 +36,12 @@ pub trait Reader: Send + 'static {
     /// Returns whether a row of the open table has null in one of these columns.
     async fn has_nulls(&mut self, columns: &[usize]) -> Result<bool>;
 
-    async fn has_twins(&mut self, columns: &[usize]) -> Result<bool>;
+    async fn has_duplicates(&mut self, columns: &[usize]) -> Result<bool>;
 
     /// Returns the greatest key in this order, unless the table is empty.
     async fn last_key(&mut self, order: &[usize]) -> Result<Option<Key>>;
 
-    async fn scan(&mut self, scan: &Scan<'_>) -> Result<Piece<Self::Row>>;
+    async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<Self::Row>>;
 
     /// Releases the table, and returns a log position after all commits that its queries saw.
     async fn mark(&mut self) -> Result<Self::Mark>;
@@ -61,7 +61,7 @@ pub struct Scan<'a> {
     pub limit: usize,
 }
 
-pub struct Piece<Row> {
+pub struct ChunkRows<Row> {
     pub rows: Vec<Row>,
     /// The key of the last row. The reader sets it.
     pub key: Key,
@@ -69,13 +69,13 @@ pub struct Piece<Row> {
     is_cut: bool,
 }
 
-impl<Row> Default for Piece<Row> {
-    fn default() -> Piece<Row> {
-        Piece { rows: Vec::new(), key: Key::new(), bytes: 0, is_cut: false }
+impl<Row> Default for ChunkRows<Row> {
+    fn default() -> ChunkRows<Row> {
+        ChunkRows { rows: Vec::new(), key: Key::new(), bytes: 0, is_cut: false }
     }
 }
 
-impl<Row> Piece<Row> {
+impl<Row> ChunkRows<Row> {
     /// Adds a row. Returns false if the chunk is full, and the reader then abandons the query.
     pub fn push(&mut self, row: Row, cells: usize, bytes: usize) -> bool {
         self.is_cut = self.bytes >= CHUNK_BYTES;
@@ -93,12 +93,12 @@ impl<Row> Piece<Row> {
 }
 
 pub(super) struct Read<R: Reader> {
-    pub(super) found: Found<R::Row>,
+    pub(super) found: ReadResult<R::Row>,
     pub(super) described: R::Described,
     pub(super) mark: R::Mark,
 }
 
-pub(super) enum Found<Row> {
+pub(super) enum ReadResult<Row> {
     /// There was no plan for this definition, so no row has been read.
     Definition(Definition),
     Chunk(Chunk<Row>),
@@ -122,9 +122,9 @@ pub(super) async fn read<R: Reader>(
 ) -> Result<Read<R>> {
     let (definition, described) = reader.open(table, floor).await?;
     let found = match plan.filter(|plan| plan.definition == definition) {
-        None => Found::Definition(definition),
-        Some(plan) if plan.order.is_empty() => Found::Chunk(whole(reader, job, &plan).await?),
-        Some(plan) => Found::Chunk(next(reader, job, &plan, limit).await?),
+        None => ReadResult::Definition(definition),
+        Some(plan) if plan.order.is_empty() => ReadResult::Chunk(whole(reader, job, &plan).await?),
+        Some(plan) => ReadResult::Chunk(next(reader, job, &plan, limit).await?),
     };
     Ok(Read { found, described, mark: reader.mark().await? })
 }
@@ -132,9 +132,9 @@ pub(super) async fn read<R: Reader>(
 async fn whole<R: Reader>(reader: &mut R, job: &Job, plan: &Plan) -> Result<Chunk<R::Row>> {
     let condition = job.condition.as_deref();
     let piece =
-        reader.scan(&Scan { columns: &plan.columns, order: &[], after: None, last: None, condition, limit: PIECE_ROWS + 1 }).await?;
-    if piece.is_cut || piece.rows.len() > PIECE_ROWS {
-        let problem = format!("{} has no key, and more than {PIECE_ROWS} rows or {} MiB", plan.table.id, CHUNK_BYTES >> 20);
+        reader.scan(&Scan { columns: &plan.columns, order: &[], after: None, last: None, condition, limit: MAX_KEYLESS_ROWS + 1 }).await?;
+    if piece.is_cut || piece.rows.len() > MAX_KEYLESS_ROWS {
+        let problem = format!("{} has no key, and more than {MAX_KEYLESS_ROWS} rows or {} MiB", plan.table.id, CHUNK_BYTES >> 20);
         return Err(ConnectError::failed(format!("{problem}: give it a primary key, or name unique columns in message.key.columns")));
     }
     Ok(Chunk { room: piece.room(), rows: piece.rows, cursor: None })
@@ -167,12 +167,12 @@ async fn check_order<R: Reader>(reader: &mut R, plan: &Plan) -> Result<()> {
     let optional: Vec<usize> = plan.order.iter().copied().filter(|&column| !plan.definition.columns[column].is_required).collect();
     let flaw = if !optional.is_empty() && reader.has_nulls(&optional).await? {
         "has nulls"
-    } else if !plan.is_unique && reader.has_twins(&plan.order).await? {
+    } else if !plan.is_unique && reader.has_duplicates(&plan.order).await? {
         "is not unique"
     } else {
         return Ok(());
     };
     let names = plan.in_order().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ");
-    let cure = "read it by a primary key, or by a surrogate-key that is unique and never null";
-    Err(ConnectError::failed(format!("{} would be read by ({names}), which {flaw}: {cure}", plan.table.id)))
+    let suggested_fix = "read it by a primary key, or by a surrogate-key that is unique and never null";
+    Err(ConnectError::failed(format!("{} would be read by ({names}), which {flaw}: {suggested_fix}", plan.table.id)))
 }

@@ -5,7 +5,7 @@
 use ottla_connect_api::{JsonMap, Record, Value};
 use serde_json::Value as Json;
 
-use super::queue::{Condition, Order};
+use super::queue::{Condition, SnapshotCommand};
 use crate::filter::TableId;
 
 /// The queue is stored in the offset, which must fit in a record.
@@ -22,7 +22,7 @@ pub(super) struct Signal {
 #[derive(Debug, PartialEq)]
 pub(super) enum Action {
     /// The command, which has no id yet, and the names of unknown fields.
-    Execute(Order, Vec<String>),
+    Execute(SnapshotCommand, Vec<String>),
     /// Stops the snapshots of these tables, or all if the list is empty.
     Stop(Vec<String>),
     Pause,
@@ -110,7 +110,7 @@ fn execute(data: &JsonMap) -> Result<Action, String> {
         conditions.push(Condition { tables, filter });
     }
     conditions.extend(text(data, "additional-condition")?.map(|filter| Condition { tables: ".*".to_owned(), filter }));
-    let order = Order { names, conditions, surrogate_key: text(data, "surrogate-key")?, is_signal: true, ..Order::default() };
+    let order = SnapshotCommand { names, conditions, surrogate_key: text(data, "surrogate-key")?, is_signal: true, ..SnapshotCommand::default() };
     Ok(Action::Execute(order, data.keys().filter(|key| !FIELDS.contains(&key.as_str())).cloned().collect()))
 }
 
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signal_of_debeziums_manual_is_read() {
+    fn parses_the_signal_from_debeziums_manual() {
         let data = r#"{"data-collections": ["s.a"], "type": "INCREMENTAL", "surrogate-key": "n", "additional-condition": "b", "x": 1,
             "additional-conditions": [{"data-collection": "s.a", "filter": "color='blue'"}]}"#;
         let Ok(Action::Execute(order, unknown)) = read(&format!(r#"{{"type": "execute-snapshot", "data": {data}}}"#)) else { panic!() };
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signal_that_cannot_be_obeyed_says_why() {
+    fn an_invalid_signal_reports_the_reason() {
         let execute = |data: &str| format!(r#"{{"type": "execute-snapshot", "data": {data}}}"#);
         let cases = [
             ("{".to_owned(), "not JSON"),
@@ -187,7 +187,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_signal_panics(field in prop::sample::select(&FIELDS[..]), value in r#"[\[\]{}",:a1(* ]{0,12}"#) {
+        fn arbitrary_signals_never_panic(field in prop::sample::select(&FIELDS[..]), value in r#"[\[\]{}",:a1(* ]{0,12}"#) {
             let _ = read(&format!(r#"{{"type": "execute-snapshot", "data": {{"data-collections": ["a"], "{field}": {value}}}}}"#));
             Name::new(&value).matches("s.a");
         }

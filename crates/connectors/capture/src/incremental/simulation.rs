@@ -121,8 +121,8 @@ impl Reader for World {
     type Described = ();
     type Row = Vec<Value>;
 
-    async fn tables(&mut self) -> Result<Vec<Readable>> {
-        self.delay().await.map(|()| vec![Readable { id: id(), parts: vec![id()], is_streamed: true }])
+    async fn tables(&mut self) -> Result<Vec<CapturedTable>> {
+        self.delay().await.map(|()| vec![CapturedTable { id: id(), parts: vec![id()], is_streamed: true }])
     }
 
     async fn open(&mut self, _: &TableId, floor: usize) -> Result<(Definition, ())> {
@@ -139,7 +139,7 @@ impl Reader for World {
         Ok(false)
     }
 
-    async fn has_twins(&mut self, _: &[usize]) -> Result<bool> {
+    async fn has_duplicates(&mut self, _: &[usize]) -> Result<bool> {
         Ok(false)
     }
 
@@ -147,9 +147,9 @@ impl Reader for World {
         Ok(self.visible_rows().last_key_value().map(|(id, _)| vec![id.to_string()]))
     }
 
-    async fn scan(&mut self, scan: &Scan<'_>) -> Result<Piece<Vec<Value>>> {
+    async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<Vec<Value>>> {
         self.delay().await?;
-        let ([after, last], mut piece) = ([scan.after, scan.last].map(|key| key.map(|key| key[0].parse().unwrap())), Piece::default());
+        let ([after, last], mut piece) = ([scan.after, scan.last].map(|key| key.map(|key| key[0].parse().unwrap())), ChunkRows::default());
         for (id, row) in self.visible_rows().iter().filter(|(id, _)| Some(**id) > after && Some(**id) <= last).take(scan.limit) {
             // Every seventh row is large.
             if !piece.push(values(*id, row), 3, if id % 7 == 0 { 3 << 20 } else { 9 }) {

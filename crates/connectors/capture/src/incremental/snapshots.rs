@@ -5,13 +5,13 @@ use std::sync::{Arc, MutexGuard};
 
 use ottla_connect_api::internal::{SnapshotProgress, SnapshotRequest};
 use ottla_connect_api::{Config, ConnectError, Context, JsonMap, Offsets, Result, SourceBatch};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::internal::sync::Mutex;
 use serde_json::Value as Json;
 
 use super::config::{has_channel, signal_topic};
-use super::names::{Name, Readable, resolve};
-use super::queue::{Cursor, Job, Order, Positions, Queue};
+use super::names::{Name, CapturedTable, resolve};
+use super::queue::{Cursor, Job, SnapshotCommand, Positions, Queue};
 use super::signals::{Action, Signal};
 use crate::filter::{TableId, signal_table};
 
@@ -35,7 +35,7 @@ struct State {
     /// What the last batch has added to its offset.
     entry: Option<(String, Json)>,
     /// Whether the queue has changed since the last batch.
-    has_news: bool,
+    is_dirty: bool,
     /// The snapshots whose end has been reported.
     ended: HashSet<String>,
     /// The signal positions covered by a stored queue. Only these may be stored as consumed,
@@ -81,15 +81,15 @@ impl Snapshots {
     pub fn attach(&self, batch: &mut SourceBatch) {
         if let Some(table) = &self.0.signal_table {
             for signal in batch.records.iter().filter_map(|record| Signal::of_record(record, table)) {
-                self.obey(&mut self.lock(), signal);
+                self.apply_signal(&mut self.lock(), signal);
             }
         }
         let mut state = self.lock();
-        if state.entry.is_none() && !state.has_news {
+        if state.entry.is_none() && !state.is_dirty {
             return;
         }
         let Some(mut offset) = batch.offsets.get(&self.0.partition).cloned() else { return };
-        if std::mem::take(&mut state.has_news) {
+        if std::mem::take(&mut state.is_dirty) {
             state.entry = state.queue.to_entry();
         }
         offset.extend(state.entry.clone());
@@ -100,8 +100,8 @@ impl Snapshots {
     }
 
     /// Returns whether an offset must be emitted even if the stream has not advanced.
-    pub fn has_news(&self) -> bool {
-        self.lock().has_news
+    pub fn is_dirty(&self) -> bool {
+        self.lock().is_dirty
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -121,7 +121,7 @@ impl Snapshots {
     }
 
     pub(super) fn warn(&self, message: &str) {
-        self.0.context.warn(&inert::line(message));
+        self.0.context.warn(&escape::line(message));
     }
 
     /// Called with the offsets that the worker has stored.
@@ -134,12 +134,12 @@ impl Snapshots {
                 }
             }
             if !queue.signals.is_empty() && queue.signals != state.signals_taken && !state.queue.signals.is_empty() {
-                (state.signals_taken, state.has_news) = (queue.signals, true);
+                (state.signals_taken, state.is_dirty) = (queue.signals, true);
             }
         }
         if let Some(positions) = offsets.get(&self.0.signals_partition).and_then(|offset| positions(offset).ok()) {
             if state.queue.signals == positions {
-                (state.queue.signals, state.has_news) = (Positions::new(), true);
+                (state.queue.signals, state.is_dirty) = (Positions::new(), true);
             }
             state.signals_stored = positions;
         }
@@ -158,17 +158,17 @@ impl Snapshots {
     pub(super) fn take_requests(&self) {
         self.end_cancelled();
         let mut guard = self.lock();
-        let (State { queue, ended, has_news, .. }, requests) = (&mut *guard, self.0.context.snapshot_requests());
+        let (State { queue, ended, is_dirty, .. }, requests) = (&mut *guard, self.0.context.snapshot_requests());
         let is_open = |id: &String| requests.iter().any(|request| request.id == *id);
         let before = (queue.jobs.len(), queue.orders.len());
         queue.jobs.retain(|job| !ended.contains(&job.id) || is_open(&job.id));
         ended.retain(is_open);
         for request in &requests {
             if !ended.contains(&request.id) && !queue.has(&request.id) {
-                queue.orders.push(Order { id: request.id.clone(), names: vec![request.table.clone()], ..Order::default() });
+                queue.orders.push(SnapshotCommand { id: request.id.clone(), names: vec![request.table.clone()], ..SnapshotCommand::default() });
             }
         }
-        *has_news |= before != (queue.jobs.len(), queue.orders.len());
+        *is_dirty |= before != (queue.jobs.len(), queue.orders.len());
     }
 
     /// Returns the ids of the commands whose tables are not resolved yet.
@@ -177,7 +177,7 @@ impl Snapshots {
     }
 
     /// Turns these commands into jobs, or fails them if the table lookup failed.
-    pub(super) fn resolve(&self, ids: &[String], captured: Result<&[Readable], &str>) {
+    pub(super) fn resolve(&self, ids: &[String], captured: Result<&[CapturedTable], &str>) {
         let mut state = self.lock();
         while let Some(place) = state.queue.orders.iter().position(|order| ids.contains(&order.id)) {
             let order = state.queue.orders.remove(place);
@@ -200,7 +200,7 @@ impl Snapshots {
             for (request, reason) in resolved.failures {
                 self.report_failure(&mut state, &request, &reason);
             }
-            state.has_news = true;
+            state.is_dirty = true;
         }
     }
 
@@ -217,7 +217,7 @@ impl Snapshots {
         }
         (job.rows, job.cursor) = (job.rows + rows as u64, cursor);
         self.0.context.report_snapshot(&job.request(), SnapshotProgress::Running(job.rows));
-        state.has_news = true;
+        state.is_dirty = true;
         true
     }
 
@@ -230,10 +230,10 @@ impl Snapshots {
     }
 
     fn report_failure(&self, state: &mut State, request: &SnapshotRequest, reason: &str) {
-        self.0.context.report_snapshot(request, SnapshotProgress::Failed(inert::line(reason).into_owned()));
+        self.0.context.report_snapshot(request, SnapshotProgress::Failed(escape::line(reason).into_owned()));
         state.ended.insert(request.id.clone());
         state.queue.is_paused &= state.queue.has_work();
-        state.has_news = true;
+        state.is_dirty = true;
     }
 
     pub(super) fn signal_positions(&self) -> Positions {
@@ -245,23 +245,23 @@ impl Snapshots {
     pub(super) fn take_message(&self, signal: Option<Signal>, positions: &Positions) {
         let mut state = self.lock();
         if let Some(signal) = signal {
-            self.obey(&mut state, signal);
+            self.apply_signal(&mut state, signal);
         }
-        (state.queue.signals, state.has_news) = (positions.clone(), true);
+        (state.queue.signals, state.is_dirty) = (positions.clone(), true);
     }
 
-    fn obey(&self, state: &mut State, Signal { id, millis, action }: Signal) {
+    fn apply_signal(&self, state: &mut State, Signal { id, millis, action }: Signal) {
         let id = &id[..id.floor_char_boundary(200)];
         let refuse = |reason: &str| self.warn(&format!("the signal {id} has no effect: {reason}"));
         match action {
             Err(reason) => refuse(&reason),
             Ok(Action::Nothing) => {}
-            Ok(Action::Log(message)) => tracing::info!("signal {}", inert::line(&format!("{id}: {message}"))),
+            Ok(Action::Log(message)) => tracing::info!("signal {}", escape::line(&format!("{id}: {message}"))),
             Ok(Action::Execute(order, unknown)) => {
                 if !unknown.is_empty() {
                     self.warn(&format!("the signal {id} has unknown fields: {}", unknown.join(", ")));
                 }
-                let mut order = Order { id: format!("{millis:013}-signal-{id}"), ..order };
+                let mut order = SnapshotCommand { id: format!("{millis:013}-signal-{id}"), ..order };
                 // The ids of signals need not be unique.
                 while state.queue.has(&order.id) || state.queue.jobs.iter().any(|job| job.id.starts_with(&format!("{}-", order.id))) {
                     order.id.push('+');
@@ -281,7 +281,7 @@ impl Snapshots {
                 }
             }
         }
-        state.has_news = true;
+        state.is_dirty = true;
     }
 
     /// Returns whether the signal stopped a snapshot, or may stop an unresolved one.

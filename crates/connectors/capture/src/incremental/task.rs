@@ -13,11 +13,11 @@ impl Snapshots {
     /// Wraps `task`, which must call [`attach`](Self::attach) on its batches.
     pub fn around(self, task: impl SourceTask + 'static) -> Box<dyn SourceTask> {
         let listener = has_channel(self.config(), "kafka").then(|| tokio::spawn(topic::listen(self.clone())));
-        Box::new(Serving { task: Box::new(task), snapshots: self, listener, rest: VecDeque::new() })
+        Box::new(SnapshotTask { task: Box::new(task), snapshots: self, listener, rest: VecDeque::new() })
     }
 }
 
-struct Serving {
+struct SnapshotTask {
     task: Box<dyn SourceTask>,
     snapshots: Snapshots,
     listener: Option<JoinHandle<()>>,
@@ -26,7 +26,7 @@ struct Serving {
 }
 
 #[async_trait]
-impl SourceTask for Serving {
+impl SourceTask for SnapshotTask {
     async fn poll(&mut self) -> Result<SourceBatch> {
         if let Some(part) = self.rest.pop_front() {
             return Ok(part);
@@ -62,7 +62,7 @@ impl SourceTask for Serving {
     }
 }
 
-impl Drop for Serving {
+impl Drop for SnapshotTask {
     fn drop(&mut self) {
         self.listener.iter().for_each(JoinHandle::abort);
     }

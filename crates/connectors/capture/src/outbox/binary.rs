@@ -2,7 +2,7 @@
 //!
 //! Source: `BinaryDataConverter`.
 
-use ottla_connect_api::internal::{Discrepancy, Factory, PluginFacts};
+use ottla_connect_api::internal::{Discrepancy, Factory, PluginSpec};
 use ottla_connect_api::{Bytes, Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Converter, Data, Plugin};
 use ottla_connect_api::{RecordHeader, Result, Schema, Type, Value, async_trait};
 
@@ -28,8 +28,8 @@ impl BinaryDataConverter {
 fn delegate(class: &str, config: &Config, is_key: bool) -> Result<Box<dyn Converter>> {
     let plugins = ottla_connect_converters::plugins();
     let converters = || plugins.iter().map(Plugin::facts).filter(|plugin| matches!(plugin.factory, Factory::Converter(_)));
-    let is_named = |plugin: &&PluginFacts| plugin.class == class || plugin.aliases.contains(&class);
-    let Some(PluginFacts { config_def, factory: Factory::Converter(make), .. }) = converters().find(is_named) else {
+    let is_named = |plugin: &&PluginSpec| plugin.class == class || plugin.aliases.contains(&class);
+    let Some(PluginSpec { config_def, factory: Factory::Converter(make), .. }) = converters().find(is_named) else {
         let classes = converters().map(|plugin| plugin.class).collect::<Vec<_>>().join(", ");
         return Err(ConnectError::config(format!("{DELEGATE} names no converter. The classes are: {classes}")));
     };

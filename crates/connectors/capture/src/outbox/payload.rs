@@ -22,7 +22,7 @@ pub(super) const EMPTY_ARRAYS: &str = "table.json.payload.empty.array.behavior";
 const DIALECT: Dialect = Dialect { max_depth: 50, ..Dialect::STANDARD };
 
 /// Why a payload cannot be expanded. It completes a sentence that begins with "because".
-pub(super) type Refusal = &'static str;
+pub(super) type ExpandError = &'static str;
 
 /// Information lost when a JSON payload is expanded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +54,7 @@ enum Width {
 }
 
 impl Width {
-    fn of(number: &str) -> Result<Width, Refusal> {
+    fn of(number: &str) -> Result<Width, ExpandError> {
         if !is_integer(number) {
             return Ok(Width::Float64);
         }
@@ -65,7 +65,7 @@ impl Width {
 
 impl<'a> Shape<'a> {
     /// Widens the shape until it holds this value too.
-    fn add(&mut self, json: &'a Json<'_>) -> Result<(), Refusal> {
+    fn add(&mut self, json: &'a Json<'_>) -> Result<(), ExpandError> {
         if matches!(self, Shape::Unseen | Shape::Null) {
             *self = match json {
                 Json::Null => Shape::Null,
@@ -111,7 +111,7 @@ impl Expander {
     }
 
     /// `name` becomes the name of the outermost struct.
-    pub(super) fn expand(&mut self, name: &str, text: &str) -> Result<(Data, BTreeSet<Loss>), Refusal> {
+    pub(super) fn expand(&mut self, name: &str, text: &str) -> Result<(Data, BTreeSet<Loss>), ExpandError> {
         let json =
             json::read(text, DIALECT).map_err(|error| if error.is_too_deep { "it is nested too deeply" } else { "it is not JSON" })?;
         if !matches!(json, Json::Object(_) | Json::Array(_)) {
@@ -135,13 +135,13 @@ struct Expansion {
 }
 
 impl Expansion {
-    fn spend(&mut self, amount: usize) -> Result<(), Refusal> {
+    fn spend(&mut self, amount: usize) -> Result<(), ExpandError> {
         self.budget = self.budget.checked_sub(amount).ok_or("its expanded form would be too large")?;
         Ok(())
     }
 
     /// Returns the schema of a shape, from which it removes the fields that are to be left out.
-    fn schema(&mut self, shape: &mut Shape<'_>, name: Option<&str>) -> Result<SchemaRef, Refusal> {
+    fn schema(&mut self, shape: &mut Shape<'_>, name: Option<&str>) -> Result<SchemaRef, ExpandError> {
         let ty = match shape {
             Shape::Null => Type::Bytes,
             Shape::Boolean => Type::Boolean,
@@ -162,7 +162,7 @@ impl Expansion {
         Ok(Schema::shared(ty, true))
     }
 
-    fn fields(&mut self, members: &mut IndexMap<&str, Shape<'_>>, parent: Option<&str>) -> Result<Vec<Field>, Refusal> {
+    fn fields(&mut self, members: &mut IndexMap<&str, Shape<'_>>, parent: Option<&str>) -> Result<Vec<Field>, ExpandError> {
         members.retain(|_, shape| {
             let loss = match shape {
                 Shape::Null if !self.rules.keeps_nulls => Loss::Null,
@@ -187,7 +187,7 @@ impl Expansion {
         Ok(fields)
     }
 
-    fn value(&mut self, json: &Json<'_>, shape: &Shape<'_>, schema: &SchemaRef) -> Result<Value, Refusal> {
+    fn value(&mut self, json: &Json<'_>, shape: &Shape<'_>, schema: &SchemaRef) -> Result<Value, ExpandError> {
         Ok(match (json, shape, &schema.ty) {
             (Json::Bool(value), ..) => Value::Boolean(*value),
             (Json::String(text), ..) => Value::from(&**text),
@@ -210,7 +210,7 @@ impl Expansion {
     }
 
     /// The conversion is lossless if the double's shortest representation has the same value.
-    fn double(&mut self, number: &str) -> Result<f64, Refusal> {
+    fn double(&mut self, number: &str) -> Result<f64, ExpandError> {
         let double =
             number.parse::<f64>().ok().filter(|double| double.is_finite()).ok_or("it has a number beyond the range of a double")?;
         if decimal::parse(number) != decimal::parse(&format!("{double:e}")) {

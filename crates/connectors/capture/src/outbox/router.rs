@@ -17,7 +17,7 @@ use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_transforms::regex::{self, Pattern, Replacement};
 
 use super::columns::{Columns, ID, KEY, Layout, MISSING, OLD_MISSING, PAYLOAD, PLACEMENT, ROUTE, Row, TIMESTAMP, VERSION};
-use super::payload::{EMPTY_ARRAYS, Expander, Loss, NULLS, Refusal};
+use super::payload::{EMPTY_ARRAYS, Expander, Loss, NULLS, ExpandError};
 use super::recent::RecentSchemas;
 use crate::names::Adjustment;
 
@@ -88,7 +88,7 @@ impl Topics {
     }
 }
 
-struct Values {
+struct ValueBuilder {
     expander: Option<Expander>,
     /// The losses that the config explicitly accepts, which the ledger does not record.
     accepted: Vec<Loss>,
@@ -96,10 +96,10 @@ struct Values {
     envelopes: RecentSchemas,
 }
 
-impl Values {
-    fn new(config: &Config) -> Values {
+impl ValueBuilder {
+    fn new(config: &Config) -> ValueBuilder {
         let choices = [(NULLS, Loss::Null), (EMPTY_ARRAYS, Loss::EmptyArray)];
-        Values {
+        ValueBuilder {
             expander: config.boolean(EXPAND).then(|| Expander::new(config)),
             accepted: choices.into_iter().filter(|(key, _)| config.is_set(key)).map(|(_, loss)| loss).collect(),
             makes_tombstones: config.boolean("route.tombstone.on.empty.payload"),
@@ -127,8 +127,8 @@ impl Values {
         let Some(expander) = self.expander.as_mut().filter(|_| !payload.value.is_null()) else { return payload };
         match payload.value.as_str().ok_or("its column is not text").and_then(|text| expander.expand(column, text)) {
             Ok((expanded, losses)) => {
-                let news = losses.into_iter().filter(|loss| !self.accepted.contains(loss));
-                discrepancies.extend(news.map(|loss| lost(loss, table).in_column(column)));
+                let update = losses.into_iter().filter(|loss| !self.accepted.contains(loss));
+                discrepancies.extend(update.map(|loss| lost(loss, table).in_column(column)));
                 expanded
             }
             Err(refusal) => {
@@ -149,37 +149,37 @@ fn envelope_name(row: &Schema, route: &str) -> String {
 }
 
 fn lost(loss: Loss, table: &str) -> Discrepancy {
-    let (kind, what, cure) = match loss {
+    let (kind, what, suggested_fix) = match loss {
         Loss::Digits => ("rounded-payload-number", "rounded a number of a payload to a double", SEND_TEXT.to_owned()),
         Loss::Null => ("dropped-payload-null", "left a null out of a payload", format!("set {NULLS}=optional_bytes")),
         Loss::EmptyArray => {
             ("dropped-payload-array", "left an empty array out of a payload", format!("set {EMPTY_ARRAYS}=optional_string"))
         }
     };
-    Discrepancy::new(kind, table, format!("EventRouter has {what}"), cure)
+    Discrepancy::new(kind, table, format!("EventRouter has {what}"), suggested_fix)
 }
 
-fn unexpanded(refusal: Refusal, table: &str) -> Discrepancy {
+fn unexpanded(refusal: ExpandError, table: &str) -> Discrepancy {
     Discrepancy::new("unexpanded-payload", table, format!("EventRouter has not expanded a payload, because {refusal}"), SEND_TEXT)
 }
 
-fn is_read_again(event: &Value) -> bool {
+fn is_incremental_row(event: &Value) -> bool {
     event.get("source").and_then(|source| source.get("snapshot")).and_then(Value::as_str) == Some("incremental")
 }
 
 fn not_repeated(table: &str) -> Discrepancy {
     let problem = "EventRouter has dropped a row of an incremental snapshot, because its message may have been sent";
-    let cure =
+    let suggested_fix =
         format!("if messages are missing and consumers recognize repeated ones, set {SNAPSHOTS}=true and ask for the snapshot again");
-    Discrepancy::new("dropped-outbox-snapshot", table, problem, cure)
+    Discrepancy::new("dropped-outbox-snapshot", table, problem, suggested_fix)
 }
 
 pub(super) struct EventRouter {
     columns: Columns,
     layouts: SchemaCache<Layout>,
     topics: Topics,
-    values: Values,
-    refuses_updates: bool,
+    values: ValueBuilder,
+    rejects_updates: bool,
     repeats_messages: bool,
     discrepancies: Vec<Discrepancy>,
 }
@@ -190,20 +190,20 @@ impl EventRouter {
             columns: Columns::new(config)?,
             layouts: SchemaCache::default(),
             topics: Topics::new(config)?,
-            values: Values::new(config),
-            refuses_updates: config.string(UPDATES) == "fatal",
+            values: ValueBuilder::new(config),
+            rejects_updates: config.string(UPDATES) == "fatal",
             repeats_messages: config.boolean(SNAPSHOTS),
             discrepancies: Vec::new(),
         })
     }
 
     fn drop_update(&mut self, table: &str) -> Result<()> {
-        if self.refuses_updates {
+        if self.rejects_updates {
             return Err(ConnectError::data(format!("a row of the outbox {table} was updated: set {UPDATES}=warn to drop the update")));
         }
         let problem = "EventRouter has dropped an update, because only an insert makes a message";
-        let cure = "insert a new row for each message; if the update is no message, set the connector's skipped.operations=u,t";
-        self.discrepancies.push(Discrepancy::new("dropped-outbox-update", table, problem, cure));
+        let suggested_fix = "insert a new row for each message; if the update is no message, set the connector's skipped.operations=u,t";
+        self.discrepancies.push(Discrepancy::new("dropped-outbox-update", table, problem, suggested_fix));
         Ok(())
     }
 }
@@ -220,7 +220,7 @@ impl Transformation for EventRouter {
         match event.get("op").and_then(Value::as_str) {
             Some("d" | "t") => return Ok(None),
             Some("u") => return self.drop_update(&table).map(|()| None),
-            Some("r") if !self.repeats_messages && is_read_again(&event) => {
+            Some("r") if !self.repeats_messages && is_incremental_row(&event) => {
                 self.discrepancies.push(not_repeated(&table));
                 return Ok(None);
             }

@@ -104,7 +104,7 @@ fn an_incremental_snapshot_repeats_messages_only_if_the_config_says_so() {
 }
 
 #[test]
-fn cleaning_up_is_dropped_and_other_records_pass() {
+fn outbox_cleanup_events_are_dropped_and_other_records_pass() {
     let mut router = router("").unwrap();
     for record in [event("d", Vec::new()), event("t", Vec::new()), Record::new("p.s.outbox", text("e1"), Data::default())] {
         assert_eq!(router.apply(record, None).unwrap(), None);
@@ -129,7 +129,7 @@ fn an_update_goes_to_the_ledger_or_is_a_bad_record() {
 }
 
 #[test]
-fn a_route_that_does_not_match_is_the_topic() {
+fn an_unmatched_route_value_is_used_as_the_topic() {
     let keys = "route.by.field=to route.topic.regex=(?<kind>.*)Event route.topic.replacement=${kind}.events";
     for (route, topic) in [("PaidEvent", "Paid.events"), ("PaidEvents", "PaidEvents")] {
         assert_eq!(&*routed(keys, vec![("to", text(route))]).unwrap().topic, topic);
@@ -156,7 +156,7 @@ fn further_columns_go_into_headers_the_envelope_and_the_partition() {
 }
 
 #[test]
-fn a_missing_or_unfit_column_fails_the_task_and_names_its_key() {
+fn a_missing_or_mistyped_column_fails_with_the_config_key() {
     let keys = ["id", "key", "payload", "timestamp"].map(|it| format!("table.field.event.{it}=gone"));
     let others = ["route.by.field=gone", "table.fields.additional.placement=gone:header", "table.fields.additional.placement=id:partition"];
     for setting in keys.iter().map(String::as_str).chain(others).chain(["table.field.event.timestamp=id"]) {
@@ -224,7 +224,7 @@ fn an_expanded_payload_has_debeziums_schema() {
 }
 
 #[test]
-fn what_an_expansion_changes_goes_to_the_ledger() {
+fn lossy_expansion_is_recorded_in_the_ledger() {
     let cases = [
         (EXPAND, r#"{"a":12.50,"b":1e2,"c":-9223372036854775808}"#, r#"{"a":12.5,"b":100.0,"c":-9223372036854775808}"#, ""),
         (EXPAND, " [1, 2.5, null]", "[1.0,2.5,null]", ""),
@@ -286,7 +286,7 @@ fn documents() -> impl Strategy<Value = String> {
 }
 
 #[test]
-fn a_payload_is_unchanged_or_in_the_ledger() {
+fn expansion_is_lossless_or_recorded_in_the_ledger() {
     let [keeping, usual] = [KEEP_ALL, EXPAND].map(|keys| RefCell::new(router(keys).unwrap()));
     proptest!(|(document in documents())| {
         let payload = format!("[{document}]");

@@ -21,7 +21,7 @@ fn spellings(sent: &str) -> impl Iterator<Item = String> + use<> {
 }
 
 /// Returns a body without the request's path and the values of its parameters and headers.
-pub(super) fn without_request(body: String, url: &str, headers: &HeaderMap) -> String {
+pub(super) fn redact_request(body: String, url: &str, headers: &HeaderMap) -> String {
     let target = url.match_indices('/').nth(2).map_or("", |(at, _)| &url[at..]);
     let path = target.split('?').next().unwrap_or_default();
     let query = url.split_once('?').map_or("", |(_, query)| query);
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_loses_the_secrets_of_its_request_and_nothing_else() {
+    fn only_request_secrets_are_redacted_from_a_body() {
         let mut headers = HeaderMap::new();
         headers.insert(AUTHORIZATION, HeaderValue::from_static("Bearer abcdefgh"));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -59,7 +59,7 @@ mod tests {
             ("/hooks/T0/s3cret?v=1&sig=12345678", "[hidden]?v=1&sig=[hidden]"),
             ("line 1 is not application/json", "line 1 is not application/json"),
         ] {
-            assert_eq!(without_request(body.to_owned(), "https://host/hooks/T0/s3cret?v=1&sig=12345678", &headers), shown);
+            assert_eq!(redact_request(body.to_owned(), "https://host/hooks/T0/s3cret?v=1&sig=12345678", &headers), shown);
         }
     }
 
@@ -74,7 +74,7 @@ mod tests {
             ("the signature abc+defg= has expired", "the signature [hidden] has expired"),
             ("too many messages for 0123456789abcdef", "too many messages for [hidden]"),
         ] {
-            assert_eq!(without_request(body.to_owned(), url, &headers), shown);
+            assert_eq!(redact_request(body.to_owned(), url, &headers), shown);
         }
     }
 }

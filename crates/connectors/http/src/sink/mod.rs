@@ -12,9 +12,9 @@ use hyper::{Method, StatusCode};
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Plugin, Properties, Result, Value};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 use ottla_connector_kit::bad_records::{null_value, place, skipped_tombstone};
-use ottla_connector_kit::batches::{BatchLimits, BatchTask, Item, Receiver};
-use ottla_connector_kit::client::{Reply, is_passing};
-use ottla_connector_kit::keys::{Checked, refusal};
+use ottla_connector_kit::batches::{BatchLimits, BatchTask, BatchItem, Receiver};
+use ottla_connector_kit::client::{Reply, is_transient};
+use ottla_connector_kit::keys::{Checked, config_error};
 use ottla_connector_kit::time_slice;
 use ottla_data::java_text::exact_text;
 
@@ -48,7 +48,7 @@ impl Connector for HttpSink {
 #[async_trait]
 impl SinkConnector for HttpSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
-        let settings = self.0(config).map_err(refusal)?;
+        let settings = self.0(config).map_err(config_error)?;
         let limits = BatchLimits { records: settings.batch_size, bytes: MAX_BATCH_BYTES, time_slice: time_slice::of(config) };
         let on_error = settings.on_error;
         Ok(Box::new(BatchTask::new(Box::new(Endpoint { settings, context: context.clone() }), limits, on_error, context)))
@@ -76,7 +76,7 @@ impl Endpoint {
             let method = body.map_or(Method::DELETE, |_| method.clone());
             let mut reply = client.send(method, url, headers.clone(), body.cloned().unwrap_or_default()).await?;
             if !reply.status.is_success() {
-                reply.body = Bytes::from(echo::without_request(reply.text(), url, &headers));
+                reply.body = Bytes::from(echo::redact_request(reply.text(), url, &headers));
             }
             match oauth {
                 Some(oauth) if reply.status == StatusCode::UNAUTHORIZED && may_renew => oauth.forget(),
@@ -99,7 +99,7 @@ impl Endpoint {
 
 #[async_trait]
 impl Receiver for Endpoint {
-    fn prepare(&mut self, given: &SinkRecord) -> Result<Option<Item>> {
+    fn prepare(&mut self, given: &SinkRecord) -> Result<Option<BatchItem>> {
         let (settings, record) = (&self.settings, &given.record);
         let body = match (&record.value.value, settings.format) {
             (Value::Null, _) => match settings.on_null.as_str() {
@@ -124,10 +124,10 @@ impl Receiver for Endpoint {
         };
         let group = settings.batch_key.as_ref().filter(|_| body.is_some()).map(|key| key.fill(record)).transpose()?;
         let url = if body.is_some() { settings.url.fill_url(record) } else { settings.url.for_deletions().fill_url(record) }?;
-        Ok(Some(Item { url, group: group.unwrap_or_default(), body }))
+        Ok(Some(BatchItem { url, group: group.unwrap_or_default(), body }))
     }
 
-    async fn send(&mut self, items: &[Item]) -> Result<()> {
+    async fn send(&mut self, items: &[BatchItem]) -> Result<()> {
         let [prefix, separator, suffix] = self.settings.framing.each_ref().map(String::as_bytes);
         let bodies: Option<Vec<&[u8]>> = items.iter().map(|item| item.body.as_deref()).collect();
         let body = bodies.map(|bodies| Bytes::from([prefix, &bodies.join(separator), suffix].concat()));
@@ -147,7 +147,7 @@ impl Receiver for Endpoint {
             }
             let error = self.error(&reply);
             let listed = self.settings.retried_statuses.as_ref();
-            let is_retried = listed.map_or(is_passing(status), |ranges| ranges.iter().any(|range| range.contains(&status)));
+            let is_retried = listed.map_or(is_transient(status), |ranges| ranges.iter().any(|range| range.contains(&status)));
             if !is_retried || retries.after(ConnectError::retriable(&error), reply.retry_after(), &self.context).await.is_err() {
                 return Err(if error.kind() == ErrorKind::Retriable { ConnectError::failed(error) } else { error });
             }

@@ -8,7 +8,7 @@ use hyper::{HeaderMap, Method};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey};
 use ottla_connector_kit::bad_records::OnBadRecord;
 use ottla_connector_kit::client::{Client, basic};
-use ottla_connector_kit::keys::{Checked, choice, flag, lacking, number, problem, secret, text, with_confluent_keys};
+use ottla_connector_kit::keys::{Checked, choice, flag, default_only, number, problem, secret, text, with_confluent_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::tls::client_tls;
@@ -49,9 +49,9 @@ const CONFLUENT: &[ConfigKey] = &[
     choice("oauth2.client.auth.mode", &["header", "url"], "Whether the client's secret goes into a header or into the form."),
     text("oauth2.token.property", "The field of the issuer's response that holds the token.").default("access_token"),
     flag("https.host.verifier.enabled", "true", "Whether the server's certificate must have its name."),
-    lacking("oauth2.jwt.enabled", "false", "only a client secret is supported"),
-    lacking("report.errors.as", "error_string", "errors.deadletterqueue.topic.name gets the records that fail"),
-    lacking("regex.patterns", "", "change records with a transform"),
+    default_only("oauth2.jwt.enabled", "false", "only a client secret is supported"),
+    default_only("report.errors.as", "error_string", "errors.deadletterqueue.topic.name gets the records that fail"),
+    default_only("regex.patterns", "", "change records with a transform"),
 ];
 
 const AIVEN: &[ConfigKey] = &[
@@ -70,8 +70,8 @@ const AIVEN: &[ConfigKey] = &[
     number("max.retries", "1", 0, "How often a request is repeated."),
     number("http.timeout", "30", 1, "The time limit of a request, in seconds."),
     choice("decimal.format", &["BASE64", "NUMERIC"], "How JSON holds a decimal."),
-    lacking("oauth2.grant.type", "client_credentials", "only client credentials are supported"),
-    lacking("http.ssl.trust.all.certs", "false", "put the server's certificate into http.ssl.truststore.location"),
+    default_only("oauth2.grant.type", "client_credentials", "only client credentials are supported"),
+    default_only("http.ssl.trust.all.certs", "false", "put the server's certificate into http.ssl.truststore.location"),
 ];
 
 const PROXY: ProxyKeys =
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_framed_as_the_keys_say() {
+    fn batch_framing_follows_the_config() {
         let json = ("request.body.format", "JSON");
         assert_eq!(settings(&[json]).unwrap().framing, ["[", ",", "]"]);
         assert_eq!(settings(&[json, ("batch.prefix", "{\"a\":["), ("batch.suffix", "]}")]).unwrap().framing, ["{\"a\":[", ",", "]}"]);

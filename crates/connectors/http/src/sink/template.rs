@@ -1,7 +1,7 @@
 //! String templates with `${topic}`, `${key}` and `${FIELD}`, filled in from each record.
 
 use ottla_connect_api::{ConnectError, Record, Result, Value};
-use ottla_connector_kit::bad_records::{misshapen, missing_field};
+use ottla_connector_kit::bad_records::{shape_error, missing_field};
 use ottla_connector_kit::url;
 use ottla_data::java_text::exact_text;
 
@@ -85,7 +85,7 @@ fn variable(name: &str, record: &Record) -> Result<String> {
     match value {
         None => Err(missing_field(data, name, absent())),
         Some(Value::Null) => Err(ConnectError::data(absent())),
-        Some(Value::Array(_) | Value::Map(_) | Value::Struct(_)) => Err(misshapen(data, format!("${{{name}}} is not a single value"))),
+        Some(Value::Array(_) | Value::Map(_) | Value::Struct(_)) => Err(shape_error(data, format!("${{{name}}} is not a single value"))),
         Some(Value::Bytes(bytes)) => String::from_utf8(bytes.to_vec()).map_err(|_| ConnectError::data(format!("${{{name}}} is not text"))),
         Some(value) => Ok(exact_text(value)),
     }
@@ -114,13 +114,13 @@ mod tests {
     }
 
     #[test]
-    fn times_of_one_second_have_different_urls() {
+    fn urls_keep_subsecond_precision() {
         let url = |ms| Template::parse("${key}").unwrap().fill(&Record::new("t", Data::schemaless(Value::Timestamp(ms)), Data::default()));
         assert_eq!([1000, 1007].map(|ms| url(ms).unwrap()), ["Thu Jan 01 00:00:01 UTC 1970", "Thu Jan 01 00:00:01.007 UTC 1970"]);
     }
 
     #[test]
-    fn a_deletion_names_its_record() {
+    fn a_delete_url_identifies_its_record() {
         let record = Record::new("t", Data::schemaless("k"), Data::default());
         let deleted = |url| Template::parse_url(url).unwrap().for_deletions().fill_url(&record).unwrap();
         let urls = ["http://h", "http://h/${topic}/?in=${topic}", "http://h/a?id=${key}"];
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_that_no_record_of_a_schema_can_fill_is_not_a_bad_record() {
+    fn a_variable_that_the_schema_cannot_fill_is_not_a_data_error() {
         use ottla_connect_api::{ErrorKind, Field, Schema, SchemaRef, Struct, Type};
         let inner = Schema::structure(vec![Field::new("b", Schema::new(Type::Int32))]).with_optional(true);
         let schema: SchemaRef = Schema::structure(vec![Field::new("a", inner)]).into();

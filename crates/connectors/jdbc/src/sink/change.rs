@@ -11,7 +11,7 @@ use ottla_connect_api::{ConnectError, Origin, Record, Result, Schema, SinkRecord
 use ottla_connector_datum::WHOLE_DOCUMENT;
 use ottla_data::java_text::exact_text;
 
-use super::config::{Operation, Original, PkMode, Settings};
+use super::config::{Operation, Flavor, PkMode, Settings};
 use super::event::{Event, Kind};
 
 /// The schema parameter in which `column.propagate.source.type` keeps the original name.
@@ -57,12 +57,12 @@ impl<'a> Change<'a> {
                 "the record has no value; set delete.enabled=true, or drop tombstones with the Filter transform",
             ));
         }
-        let (record, row) = (&sunk.record, Part { name: "value", value: event.row, schema: event.schema });
+        let (record, row) = (&sunk.record, KeyOrValue { name: "value", value: event.row, schema: event.schema });
         let mut entries = match settings.pk_mode {
             PkMode::None => Vec::new(),
             PkMode::Kafka => coordinates(sunk, settings),
             PkMode::RecordKey => {
-                Part { name: "key", value: &record.key.value, schema: record.key.schema.as_deref() }.key(record, settings)?
+                KeyOrValue { name: "key", value: &record.key.value, schema: record.key.schema.as_deref() }.key(record, settings)?
             }
             PkMode::RecordValue => row.key(record, settings)?,
             PkMode::RecordHeader => headers(record, settings)?,
@@ -77,18 +77,18 @@ impl<'a> Change<'a> {
         let fields = match (row.fields(settings)?, &settings.string_column) {
             (Some(fields), _) => fields,
             (None, Some(column)) if row.schema.is_some() && row.value.as_str().is_some() => vec![Entry::new(column, row.schema, row.value)],
-            (None, _) => return Err(row.misshapen("the value has no fields; check value.converter, or wrap it with HoistField")),
+            (None, _) => return Err(row.shape_error("the value has no fields; check value.converter, or wrap it with HoistField")),
         };
         let hides_id = is_whole && settings.fields.includes(&record.topic, "id") && have_other_ids(&entries, &fields);
         for mut field in fields {
             if settings.fields.includes(&record.topic, field.name) && !entries[..key_count].iter().any(|key| key.name == field.name) {
-                let named = field.schema.filter(|_| settings.original == Original::Debezium).and_then(|it| it.parameters.get(COLUMN_NAME));
+                let named = field.schema.filter(|_| settings.original == Flavor::Debezium).and_then(|it| it.parameters.get(COLUMN_NAME));
                 field.name = named.map_or(field.name, String::as_str);
                 entries.push(field);
             }
         }
         if entries.is_empty() {
-            return Err(row.misshapen(&format!("the value has no field to write; check {}", settings.words.field_list)));
+            return Err(row.shape_error(&format!("the value has no field to write; check {}", settings.words.field_list)));
         }
         Ok(Change { hides_id, ..change(settings.operation, entries, key_count)? })
     }
@@ -102,15 +102,15 @@ fn have_other_ids(keys: &[Entry], fields: &[Entry]) -> bool {
     id_of(keys).zip(id_of(fields)).is_some_and(|(key, own)| key != own)
 }
 
-struct Part<'a> {
+struct KeyOrValue<'a> {
     name: &'static str,
     value: &'a Value,
     schema: Option<&'a Schema>,
 }
 
-impl<'a> Part<'a> {
+impl<'a> KeyOrValue<'a> {
     /// With a schema, later records would fail too, so the error must not be skippable.
-    fn misshapen(&self, message: &str) -> ConnectError {
+    fn shape_error(&self, message: &str) -> ConnectError {
         if self.schema.is_some() { ConnectError::failed(message) } else { ConnectError::data(message) }
     }
 
@@ -127,7 +127,7 @@ impl<'a> Part<'a> {
             Value::Map(pairs) => {
                 let entry = |(name, value): &'a (Value, Value)| match name.as_str() {
                     Some(name) => Ok(Entry::new(name, None, value)),
-                    None => Err(self.misshapen("the keys of the map are not strings, so they name no columns")),
+                    None => Err(self.shape_error("the keys of the map are not strings, so they name no columns")),
                 };
                 pairs.iter().map(entry).collect::<Result<_>>().map(Some)
             }
@@ -146,21 +146,21 @@ impl<'a> Part<'a> {
                 (_, PkMode::RecordKey) => {
                     Err(ConnectError::config(format!("the key is a single value, so {pk_fields} must name exactly one column")))
                 }
-                _ => Err(self.misshapen(&format!("the value has no fields, which {pk_mode}=record_value needs; check value.converter"))),
+                _ => Err(self.shape_error(&format!("the value has no fields, which {pk_mode}=record_value needs; check value.converter"))),
             };
         };
         if fields.is_empty() {
-            return Err(self.misshapen(&format!("the {part} is empty, so the row has no primary key")));
+            return Err(self.shape_error(&format!("the {part} is empty, so the row has no primary key")));
         }
         if !settings.pk_fields.is_empty() {
             return chosen(fields, settings)
-                .map_err(|name| self.misshapen(&format!("the {part} has no field {name}, which {pk_fields} names")));
+                .map_err(|name| self.shape_error(&format!("the {part} has no field {name}, which {pk_fields} names")));
         }
-        if settings.original == Original::Debezium {
+        if settings.original == Flavor::Debezium {
             let (is_wanted, list) = (|field: &Entry| settings.fields.includes(&record.topic, field.name), settings.words.field_list);
             // Debezium would drop the field from the key, and so merge distinct rows.
             if let Some(field) = fields.iter().find(|field| !is_wanted(field)).filter(|_| settings.pk_mode == PkMode::RecordKey) {
-                return Err(self.misshapen(&format!("{list} leaves out {} of the key; name the key's columns in {pk_fields}", field.name)));
+                return Err(self.shape_error(&format!("{list} leaves out {} of the key; name the key's columns in {pk_fields}", field.name)));
             }
             fields.retain(is_wanted);
         }

@@ -14,13 +14,13 @@ use crate::driver::TableKind;
 
 /// Which Java connector's config keys are in use.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Original {
+pub(crate) enum Flavor {
     Confluent,
     Debezium,
 }
 
 /// The config key names to use in error messages.
-pub(super) struct Words {
+pub(super) struct KeyNames {
     pub(super) pk_mode: &'static str,
     pub(super) pk_fields: &'static str,
     pub(super) create: &'static str,
@@ -29,7 +29,7 @@ pub(super) struct Words {
     pub(super) zone: &'static str,
 }
 
-const CONFLUENT_WORDS: Words = Words {
+const CONFLUENT_NAMES: KeyNames = KeyNames {
     pk_mode: "pk.mode",
     pk_fields: "pk.fields",
     create: "auto.create=true",
@@ -38,7 +38,7 @@ const CONFLUENT_WORDS: Words = Words {
     zone: "db.timezone",
 };
 
-const DEBEZIUM_WORDS: Words = Words {
+const DEBEZIUM_NAMES: KeyNames = KeyNames {
     pk_mode: "primary.key.mode",
     pk_fields: "primary.key.fields",
     create: "schema.evolution=basic",
@@ -65,14 +65,14 @@ pub(super) enum PkMode {
     RecordHeader,
 }
 
-pub(super) struct Fields {
+pub(super) struct FieldFilter {
     /// The listed fields, each with a topic if the entry applies only to that topic.
     listed: Vec<(Option<String>, String)>,
     are_excluded: bool,
 }
 
-impl Fields {
-    fn of_debezium(config: &Config) -> Result<Fields, ConfigProblem> {
+impl FieldFilter {
+    fn of_debezium(config: &Config) -> Result<FieldFilter, ConfigProblem> {
         let (included, excluded) = (config.list("field.include.list"), config.list("field.exclude.list"));
         if !included.is_empty() && !excluded.is_empty() {
             return Err(ConfigProblem::new("field.exclude.list", "set either it or field.include.list"));
@@ -81,7 +81,7 @@ impl Fields {
             Some((topic, field)) => (Some(topic.trim().to_owned()), field.trim().to_owned()),
             None => (None, entry.clone()),
         };
-        Ok(Fields { listed: included.iter().chain(excluded).map(entry).collect(), are_excluded: !excluded.is_empty() })
+        Ok(FieldFilter { listed: included.iter().chain(excluded).map(entry).collect(), are_excluded: !excluded.is_empty() })
     }
 
     pub(super) fn includes(&self, topic: &str, field: &str) -> bool {
@@ -105,8 +105,8 @@ impl Fields {
 }
 
 pub(super) struct Settings {
-    pub(super) original: Original,
-    pub(super) words: &'static Words,
+    pub(super) original: Flavor,
+    pub(super) words: &'static KeyNames,
     pub(super) dialect: Dialect,
     pub(super) operation: Operation,
     pub(super) pk_mode: PkMode,
@@ -114,7 +114,7 @@ pub(super) struct Settings {
     pub(super) deletes: bool,
     pub(super) truncates: bool,
     pub(super) kinds: Vec<TableKind>,
-    pub(super) fields: Fields,
+    pub(super) fields: FieldFilter,
     pub(super) creates: bool,
     pub(super) evolves: bool,
     pub(super) uses_defaults: bool,
@@ -128,8 +128,8 @@ pub(super) struct Settings {
     pub(super) encoding: Option<Encoding>,
 }
 
-pub(super) fn read(drivers: Drivers, config: &Config, original: Original) -> Result<(Database, Settings), ConfigProblem> {
-    if original == Original::Confluent {
+pub(super) fn read(drivers: Drivers, config: &Config, original: Flavor) -> Result<(Database, Settings), ConfigProblem> {
+    if original == Flavor::Confluent {
         let database = Database::new(drivers, config, config.boolean("auto.create"))?;
         let settings = Settings::of_confluent(config, database.dialect())?;
         return Ok((database, settings));
@@ -159,10 +159,10 @@ impl Settings {
         let tables = config.list("topics.to.tables.mapping").iter().map(pair).collect::<Result<_, _>>()?;
         let rule = Rule::Confluent { normalizes: config.boolean("table.name.normalize"), tables };
         let quotes = config.string("quote.sql.identifiers") == "always" && config.boolean("sql.quote.identifiers");
-        let (operation, pk_mode, pk_fields) = writing(config, &CONFLUENT_WORDS)?;
+        let (operation, pk_mode, pk_fields) = write_mode(config, &CONFLUENT_NAMES)?;
         Ok(Settings {
-            original: Original::Confluent,
-            words: &CONFLUENT_WORDS,
+            original: Flavor::Confluent,
+            words: &CONFLUENT_NAMES,
             dialect,
             operation,
             pk_mode,
@@ -170,7 +170,7 @@ impl Settings {
             deletes: config.boolean("delete.enabled"),
             truncates: false,
             kinds: table_kinds(config)?,
-            fields: Fields {
+            fields: FieldFilter {
                 listed: config.list("fields.whitelist").iter().map(|name| (None, name.clone())).collect(),
                 are_excluded: false,
             },
@@ -190,14 +190,14 @@ impl Settings {
     fn of_debezium(config: &Config, dialect: Dialect) -> Result<Settings, ConfigProblem> {
         let format = config.string(either(config, "collection.name.format", "table.name.format"));
         let keeps_dots = config.string(either(config, "collection.naming.strategy", "table.naming.strategy")) == PASSTHROUGH;
-        let (operation, pk_mode, pk_fields) = writing(config, &DEBEZIUM_WORDS)?;
+        let (operation, pk_mode, pk_fields) = write_mode(config, &DEBEZIUM_NAMES)?;
         if config.boolean("use.reduction.buffer") && operation == Operation::Insert && !matches!(pk_mode, PkMode::None | PkMode::Kafka) {
             return Err(ConfigProblem::new("use.reduction.buffer", "the sink writes every change, so set insert.mode=upsert"));
         }
         let evolves = config.string("schema.evolution") == "basic";
         Ok(Settings {
-            original: Original::Debezium,
-            words: &DEBEZIUM_WORDS,
+            original: Flavor::Debezium,
+            words: &DEBEZIUM_NAMES,
             dialect,
             operation,
             pk_mode,
@@ -205,7 +205,7 @@ impl Settings {
             deletes: config.boolean("delete.enabled"),
             truncates: config.boolean("truncate.enabled"),
             kinds: TableKind::ALL.to_vec(),
-            fields: Fields::of_debezium(config)?,
+            fields: FieldFilter::of_debezium(config)?,
             creates: evolves,
             evolves,
             uses_defaults: false,
@@ -221,7 +221,7 @@ impl Settings {
 }
 
 /// Returns how a row is written, where its key comes from, and the key's fields.
-fn writing(config: &Config, words: &Words) -> Result<(Operation, PkMode, Vec<String>), ConfigProblem> {
+fn write_mode(config: &Config, words: &KeyNames) -> Result<(Operation, PkMode, Vec<String>), ConfigProblem> {
     let operation = match config.string("insert.mode") {
         "upsert" => Operation::Upsert,
         "update" => Operation::Update,

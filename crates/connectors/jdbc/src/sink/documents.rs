@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_that_its_column_does_not_give_back_is_a_loss() {
+    fn a_value_that_does_not_round_trip_is_a_loss() {
         let (int, respelled, converted) = (|| SqlType::Integer(32), Some(Loss::RespelledText), Some(Loss::ConvertedKey));
         let cases: [(Value, SqlType, bool, Option<Loss>); 11] = [
             ("01067".into(), int(), false, respelled),

@@ -5,7 +5,7 @@
 use ottla_connect_api::{ConnectError, Result, Schema, SinkRecord, Value};
 use ottla_connector_datum::debezium_name;
 
-use super::config::Original;
+use super::config::Flavor;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -30,7 +30,7 @@ pub(super) struct Event<'a> {
 }
 
 impl<'a> Event<'a> {
-    pub(super) fn of(sunk: &'a SinkRecord, original: Original) -> Result<Event<'a>> {
+    pub(super) fn of(sunk: &'a SinkRecord, original: Flavor) -> Result<Event<'a>> {
         let record = &sunk.record;
         let (value, schema) = (&record.value.value, record.value.schema.as_deref());
         // Protobuf's converter usually leaves a name's namespace out.
@@ -40,7 +40,7 @@ impl<'a> Event<'a> {
         let flat = |kind| Ok(Event { kind, row: value, schema, source: None, is_captured: is_captured(sunk) });
         if value.is_null() {
             return flat(Kind::Tombstone);
-        } else if original == Original::Confluent {
+        } else if original == Flavor::Confluent {
             return flat(Kind::Row);
         } else if is_named(schema, ".SchemaChangeValue") {
             return flat(Kind::Definition);
@@ -106,22 +106,22 @@ mod tests {
             let event = Struct::new(schema.clone(), vec!["d".into(), Value::Null, "s".into()]);
             let record = Record::new("t", Data::default(), Data::new(schema, event));
             let sunk = SinkRecord { record, origin: Origin::new(TopicPartition::new("t", 0), 0) };
-            assert_eq!(Event::of(&sunk, Original::Debezium).unwrap().kind == Kind::Delete, expected, "{name}");
+            assert_eq!(Event::of(&sunk, Flavor::Debezium).unwrap().kind == Kind::Delete, expected, "{name}");
         }
     }
 
     #[test]
-    fn an_event_of_mongodb_asks_for_its_transform() {
+    fn a_mongodb_event_fails_with_a_hint_to_add_the_transform() {
         let fields = ["op", "after", "source", "updateDescription"].map(|field| Field::new(field, Schema::shared(Type::String, true)));
         let schema = SchemaRef::new(Schema::structure(fields.to_vec()).with_name("p.d.c.Envelope"));
         let event = Struct::new(schema.clone(), vec!["c".into(), "{}".into(), "s".into(), Value::Null]);
         let record = Record::new("t", Data::default(), Data::new(schema, event));
         let sunk = SinkRecord { record, origin: Origin::new(TopicPartition::new("t", 0), 0) };
-        assert!(Event::of(&sunk, Original::Debezium).is_err_and(|error| error.to_string().contains("ExtractNewDocumentState")));
+        assert!(Event::of(&sunk, Flavor::Debezium).is_err_and(|error| error.to_string().contains("ExtractNewDocumentState")));
     }
 
     #[test]
-    fn a_name_that_ends_like_debeziums_does_not_make_a_row_captured() {
+    fn a_value_suffix_alone_does_not_mark_a_row_as_cdc() {
         let cases = [
             ("com.acme.Value", "orders", "", "", false),
             ("orders.Value", "orders", "", "", false),
@@ -138,7 +138,7 @@ mod tests {
             let mut record = Record::new("renamed", Data::default(), Data::new(schema.clone(), Struct::new(schema, vec![1.into()])));
             record.headers.push(Header { key: header.to_owned(), data: Data::default() });
             let sunk = SinkRecord { record, origin: Origin::new(TopicPartition::new(topic, 0), 0) };
-            assert_eq!(Event::of(&sunk, Original::Confluent).unwrap().is_captured, expected, "{name} in {topic}");
+            assert_eq!(Event::of(&sunk, Flavor::Confluent).unwrap().is_captured, expected, "{name} in {topic}");
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Invariant: values that would be silently rounded or truncated fail, or report a [`Loss`].
 
 mod json_numbers;
-mod rare;
+mod vendor_types;
 
 use std::borrow::Cow;
 
@@ -26,18 +26,18 @@ use crate::time::{Moment, clock, count, far_text, parse_far, sql_text, with_era}
 const MAX_DIGITS: usize = 20_000;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Misfit {
+pub(super) enum FitError {
     /// Why this value does not fit, phrased to follow "the value".
     Value(&'static str),
     /// No value of this kind fits the column.
     Type(&'static str),
 }
 
-const OUT_OF_RANGE: Misfit = Misfit::Value("is out of range");
-const TOO_EXACT: Misfit = Misfit::Value("has more digits than the column keeps");
-const NOT_A_NUMBER: Misfit = Misfit::Value("is not a number");
-const HAS_TIME: Misfit = Misfit::Value("has a time of day, which the column does not keep");
-const TOO_FINE: Misfit = Misfit::Value("has a finer fraction of a second than the column keeps");
+const OUT_OF_RANGE: FitError = FitError::Value("is out of range");
+const TOO_EXACT: FitError = FitError::Value("has more digits than the column keeps");
+const NOT_A_NUMBER: FitError = FitError::Value("is not a number");
+const HAS_TIME: FitError = FitError::Value("has a time of day, which the column does not keep");
+const TOO_FINE: FitError = FitError::Value("has a finer fraction of a second than the column keeps");
 
 pub(super) struct Fitter<'a> {
     pub(super) dialect: Dialect,
@@ -47,11 +47,11 @@ pub(super) struct Fitter<'a> {
 
 impl Fitter<'_> {
     /// Converts a field to a cell, with any data loss. `is_in_utc` describes MySQL's session.
-    pub(super) fn fit(&self, entry: &Entry, column: &Column, is_captured: bool, is_in_utc: bool) -> Result<(Cell, Option<Loss>), Misfit> {
+    pub(super) fn fit(&self, entry: &Entry, column: &Column, is_captured: bool, is_in_utc: bool) -> Result<(Cell, Option<Loss>), FitError> {
         let (schema, value) = (entry.schema, &*entry.value);
         let cell = match (&column.ty, value) {
             // The server may store the current time instead.
-            (SqlType::SessionTimestamp { .. }, Value::Null) if !column.nullable => return Err(Misfit::Value("is null")),
+            (SqlType::SessionTimestamp { .. }, Value::Null) if !column.nullable => return Err(FitError::Value("is null")),
             (_, Value::Null) => return Ok((Cell::Null, None)),
             (SqlType::Unsigned, Value::Int64(number @ ..0)) if is_captured => {
                 return Ok((Cell::Unsigned(number.cast_unsigned()), Some(Loss::NegativeUnsigned)));
@@ -82,7 +82,7 @@ impl Fitter<'_> {
         Ok((cell, loss))
     }
 
-    pub(super) fn cell(&self, schema: Option<&Schema>, value: &Value, ty: &SqlType) -> Result<Cell, Misfit> {
+    pub(super) fn cell(&self, schema: Option<&Schema>, value: &Value, ty: &SqlType) -> Result<Cell, FitError> {
         // A table that Java's sink has created keeps Debezium's times as plain numbers.
         match (value.as_i64(), ty) {
             _ if value.is_null() => return Ok(Cell::Null),
@@ -106,7 +106,7 @@ impl Fitter<'_> {
             SqlType::Decimal(limits) => self.decimal(&datum, *limits),
             SqlType::Text(most) => match self.text(schema, &datum)? {
                 text if most.is_some_and(|most| text.len() > most && text.chars().count() > most) => {
-                    Err(Misfit::Value("is longer than the column"))
+                    Err(FitError::Value("is longer than the column"))
                 }
                 text => Ok(Cell::Text(text)),
             },
@@ -118,9 +118,9 @@ impl Fitter<'_> {
                 Datum::Bytes(bytes) | Datum::Bits(bytes, _) => Ok(Cell::Bytes(bytes.to_vec())),
                 Datum::Text(text) => {
                     let bytes = self.encoding.unwrap_or(Encoding::Bytes).decode(text);
-                    bytes.map(Cell::Bytes).ok_or(Misfit::Value("is not in the form that binary.handling.mode names"))
+                    bytes.map(Cell::Bytes).ok_or(FitError::Value("is not in the form that binary.handling.mode names"))
                 }
-                _ => Err(Misfit::Type(datum.noun())),
+                _ => Err(FitError::Type(datum.noun())),
             },
             SqlType::Date | SqlType::Time(_) | SqlType::Timestamp(_) | SqlType::ZonedTimestamp(_) => match datum {
                 Datum::Integer(number) if is_sqlite => Ok(Cell::Integer(number)),
@@ -130,7 +130,7 @@ impl Fitter<'_> {
             SqlType::Array(element) => match datum {
                 Datum::Nested(Value::Array(items)) => self.array(schema, items, element).map(Cell::Text),
                 Datum::Text(text) => Ok(Cell::Text(text.to_owned())),
-                _ => Err(Misfit::Type(datum.noun())),
+                _ => Err(FitError::Type(datum.noun())),
             },
             SqlType::Any | SqlType::Numeric => match datum {
                 Datum::Boolean(_) => boolean(&datum),
@@ -144,15 +144,15 @@ impl Fitter<'_> {
             SqlType::Unsigned => {
                 exact(&datum).and_then(|number| if number.is_negative() { Err(OUT_OF_RANGE) } else { self.integer(&datum) })
             }
-            SqlType::ScaledFloat { is_single, scale } => rare::scaled_float(&datum, *is_single, *scale),
+            SqlType::ScaledFloat { is_single, scale } => vendor_types::scaled_float(&datum, *is_single, *scale),
             SqlType::Money { scale, point } => self.money(&datum, *scale, point),
             SqlType::Bits { is_varying } => self.bits(schema, &datum, *is_varying),
-            SqlType::Labels { labels, .. } => rare::label(self.text(schema, &datum)?, labels),
+            SqlType::Labels { labels, .. } => vendor_types::label(self.text(schema, &datum)?, labels),
             SqlType::Year => self.year(&datum),
-            SqlType::ZonedTime(digits) => rare::with_fraction(self.text(schema, &datum)?, *digits),
+            SqlType::ZonedTime(digits) => vendor_types::with_fraction(self.text(schema, &datum)?, *digits),
             SqlType::Interval(unit) => self.interval(schema, &datum, *unit),
-            SqlType::Hstore => rare::hstore(&datum),
-            SqlType::Point => rare::point(&datum),
+            SqlType::Hstore => vendor_types::hstore(&datum),
+            SqlType::Point => vendor_types::point(&datum),
             SqlType::Geometry => self.geometry(&datum),
             SqlType::Vector => self.vector(&datum),
             SqlType::Other | SqlType::Rectangle => self.other(schema, &datum),
@@ -160,7 +160,7 @@ impl Fitter<'_> {
     }
 
     /// Returns a date or time as Java's driver for SQLite stores it.
-    fn millis(&self, datum: &Datum) -> Option<Result<i64, Misfit>> {
+    fn millis(&self, datum: &Datum) -> Option<Result<i64, FitError>> {
         let since = match datum {
             Datum::Date(date) => Moment::Local((*date).into()).instant(&TimeZone::UTC),
             Datum::Time(time) => *time,
@@ -170,7 +170,7 @@ impl Fitter<'_> {
         Some(check_digits(since.subsec_nanos(), 3).and_then(|()| count(since, 1_000_000).ok_or(OUT_OF_RANGE)))
     }
 
-    fn integer(&self, datum: &Datum) -> Result<Cell, Misfit> {
+    fn integer(&self, datum: &Datum) -> Result<Cell, FitError> {
         if let Datum::Text(text) = datum
             && let Ok(number) = text.parse()
         {
@@ -185,7 +185,7 @@ impl Fitter<'_> {
         }
     }
 
-    fn float(&self, datum: &Datum, is_single: bool) -> Result<Cell, Misfit> {
+    fn float(&self, datum: &Datum, is_single: bool) -> Result<Cell, FitError> {
         if let Some(special) = self.special(datum) {
             return special;
         }
@@ -201,7 +201,7 @@ impl Fitter<'_> {
         nearest_float(&number, is_single).map(Cell::Float)
     }
 
-    fn decimal(&self, datum: &Datum, limits: Option<(u32, i32)>) -> Result<Cell, Misfit> {
+    fn decimal(&self, datum: &Datum, limits: Option<(u32, i32)>) -> Result<Cell, FitError> {
         if let Some(special) = self.special(datum) {
             return special;
         }
@@ -224,7 +224,7 @@ impl Fitter<'_> {
     }
 
     /// Handles NaN and the infinities, which only PostgreSQL stores.
-    fn special(&self, datum: &Datum) -> Option<Result<Cell, Misfit>> {
+    fn special(&self, datum: &Datum) -> Option<Result<Cell, FitError>> {
         let number = match datum {
             Datum::Float(number, _) if !number.is_finite() => *number,
             Datum::Text("NaN" | "NAN") => f64::NAN,
@@ -235,12 +235,12 @@ impl Fitter<'_> {
         Some(if self.dialect == Dialect::Postgres { Ok(Cell::Float(number)) } else { Err(NOT_A_NUMBER) })
     }
 
-    fn temporal(&self, datum: &Datum, ty: &SqlType) -> Result<String, Misfit> {
+    fn temporal(&self, datum: &Datum, ty: &SqlType) -> Result<String, FitError> {
         if let SqlType::Time(digits) = ty {
             let time = match datum {
                 Datum::Time(time) => *time,
-                Datum::Text(text) => parse_clock(text).ok_or(Misfit::Value("is not a time such as 13:45:00"))?,
-                _ => return Err(Misfit::Type(datum.noun())),
+                Datum::Text(text) => parse_clock(text).ok_or(FitError::Value("is not a time such as 13:45:00"))?,
+                _ => return Err(FitError::Type(datum.noun())),
             };
             return check_digits(time.subsec_nanos(), *digits).map(|()| clock(time));
         }
@@ -251,10 +251,10 @@ impl Fitter<'_> {
             Datum::Moment(moment) => *moment,
             Datum::Text(text) => match Moment::parse(text.trim()) {
                 Some(moment) => moment,
-                None => return self.far(parse_far(text.trim()).ok_or(Misfit::Value("is not a date or timestamp in ISO 8601"))?, ty),
+                None => return self.far(parse_far(text.trim()).ok_or(FitError::Value("is not a date or timestamp in ISO 8601"))?, ty),
             },
-            Datum::Integer(_) => return Err(Misfit::Type("a number without a unit, which the transform TimestampConverter can convert")),
-            _ => return Err(Misfit::Type(datum.noun())),
+            Datum::Integer(_) => return Err(FitError::Type("a number without a unit, which the transform TimestampConverter can convert")),
+            _ => return Err(FitError::Type(datum.noun())),
         };
         let (local, suffix) = match ty {
             SqlType::ZonedTimestamp(_) => (utc(moment.instant(self.zone))?, if self.dialect == Dialect::Postgres { "+00" } else { "" }),
@@ -271,7 +271,7 @@ impl Fitter<'_> {
     }
 
     /// Only PostgreSQL has years beyond 9999, and no zone but UTC has rules for them.
-    fn far(&self, since: SignedDuration, ty: &SqlType) -> Result<String, Misfit> {
+    fn far(&self, since: SignedDuration, ty: &SqlType) -> Result<String, FitError> {
         if self.dialect != Dialect::Postgres || since.is_negative() || *self.zone != TimeZone::UTC {
             return Err(OUT_OF_RANGE);
         }
@@ -284,14 +284,14 @@ impl Fitter<'_> {
         }
     }
 
-    fn text(&self, schema: Option<&Schema>, datum: &Datum) -> Result<String, Misfit> {
+    fn text(&self, schema: Option<&Schema>, datum: &Datum) -> Result<String, FitError> {
         Ok(match datum {
             Datum::Boolean(value) => value.to_string(),
             Datum::Integer(number) => number.to_string(),
             Datum::Float(_, text) => text.clone(),
             Datum::Decimal(_) => exact(datum)?.to_plain_string(),
             Datum::Text(text) => (*text).to_owned(),
-            Datum::Bytes(bytes) => str::from_utf8(bytes).map_err(|_| Misfit::Value("is not UTF-8"))?.to_owned(),
+            Datum::Bytes(bytes) => str::from_utf8(bytes).map_err(|_| FitError::Value("is not UTF-8"))?.to_owned(),
             Datum::Bits(bytes, length) => bit_text(bytes, *length),
             Datum::Date(date) => date.to_string(),
             Datum::Time(time) => clock(*time),
@@ -303,14 +303,14 @@ impl Fitter<'_> {
     }
 
     /// Unlike `JsonConverter`, this writes decimals and times so that SQL can read them.
-    fn json(&self, schema: Option<&Schema>, value: &Value) -> Result<String, Misfit> {
+    fn json(&self, schema: Option<&Schema>, value: &Value) -> Result<String, FitError> {
         let string = |text: &str| serde_json::Value::from(text).to_string();
         let member = |name: &str, schema, value| Ok(format!("{}:{}", string(name), self.json(schema, value)?));
         let inner = inner_schema(schema);
         if value.is_null() {
             return Ok("null".to_owned());
         }
-        let (open, close, parts): (char, char, Result<Vec<String>, Misfit>) = match Datum::of(schema, value).ok_or(OUT_OF_RANGE)? {
+        let (open, close, parts): (char, char, Result<Vec<String>, FitError>) = match Datum::of(schema, value).ok_or(OUT_OF_RANGE)? {
             Datum::Nested(Value::Array(items)) => ('[', ']', items.iter().map(|item| self.json(inner, item)).collect()),
             Datum::Nested(Value::Map(pairs)) => {
                 ('{', '}', pairs.iter().map(|(key, value)| member(&exact_text(key), inner, value)).collect())
@@ -328,7 +328,7 @@ impl Fitter<'_> {
     }
 
     /// Writes an array as PostgreSQL reads it.
-    fn array(&self, schema: Option<&Schema>, items: &[Value], element: &SqlType) -> Result<String, Misfit> {
+    fn array(&self, schema: Option<&Schema>, items: &[Value], element: &SqlType) -> Result<String, FitError> {
         let inner = inner_schema(schema);
         let part = |item: &Value| match item {
             Value::Array(items) if *element != SqlType::Json => self.array(inner, items, element),
@@ -363,20 +363,20 @@ fn is_number(text: &str) -> bool {
     text.contains(|it: char| it.is_ascii_digit()) && text.trim_ascii().parse::<f64>().is_ok()
 }
 
-fn boolean(datum: &Datum) -> Result<Cell, Misfit> {
+fn boolean(datum: &Datum) -> Result<Cell, FitError> {
     let is_any = |text: &str, words: [&str; 4]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
     match datum {
         Datum::Boolean(value) => Ok(Cell::Integer((*value).into())),
         Datum::Integer(number @ (0 | 1)) => Ok(Cell::Integer(*number)),
         Datum::Text(text) if is_any(text, ["true", "t", "yes", "1"]) => Ok(Cell::Integer(1)),
         Datum::Text(text) if is_any(text, ["false", "f", "no", "0"]) => Ok(Cell::Integer(0)),
-        Datum::Integer(_) | Datum::Text(_) => Err(Misfit::Value("is neither true nor false")),
-        _ => Err(Misfit::Type(datum.noun())),
+        Datum::Integer(_) | Datum::Text(_) => Err(FitError::Value("is neither true nor false")),
+        _ => Err(FitError::Type(datum.noun())),
     }
 }
 
 /// Returns the number that a value stands for. MySQL's booleans are the numbers 0 and 1.
-fn exact<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, Misfit> {
+fn exact<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, FitError> {
     let parse = |text: &str| if text.len() > MAX_DIGITS { Err(OUT_OF_RANGE) } else { text.trim().parse().map_err(|_| NOT_A_NUMBER) };
     let number: Cow<BigDecimal> = match datum {
         Datum::Decimal(number) => Cow::Borrowed(number),
@@ -386,7 +386,7 @@ fn exact<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, Misfit> {
         Datum::Float(_, text) => Cow::Owned(parse(text)?),
         Datum::Text(text) => Cow::Owned(parse(text)?),
         Datum::Bits(bytes, _) if bytes.len() <= 8 => Cow::Owned(bytes.iter().rev().fold(0, |all, byte| all << 8 | u64::from(*byte)).into()),
-        _ => return Err(Misfit::Type(datum.noun())),
+        _ => return Err(FitError::Type(datum.noun())),
     };
     let (digits, scale) = number.as_bigint_and_scale();
     let is_huge = scale.unsigned_abs() > MAX_DIGITS as u64 || digits.bits() > 4 * MAX_DIGITS as u64;
@@ -394,7 +394,7 @@ fn exact<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, Misfit> {
 }
 
 /// Returns the float that prints as this number, if one does.
-fn nearest_float(number: &BigDecimal, is_single: bool) -> Result<f64, Misfit> {
+fn nearest_float(number: &BigDecimal, is_single: bool) -> Result<f64, FitError> {
     let text = number.to_scientific_notation();
     let (float, shortest) = if is_single {
         text.parse::<f32>().map(|float| (f64::from(float), format!("{float:e}"))).map_err(|_| NOT_A_NUMBER)?
@@ -408,11 +408,11 @@ fn nearest_float(number: &BigDecimal, is_single: bool) -> Result<f64, Misfit> {
     }
 }
 
-fn utc(instant: SignedDuration) -> Result<DateTime, Misfit> {
+fn utc(instant: SignedDuration) -> Result<DateTime, FitError> {
     Moment::Instant(instant).local(&TimeZone::UTC).ok_or(OUT_OF_RANGE)
 }
 
-fn check_digits(nanos: i32, digits: u8) -> Result<(), Misfit> {
+fn check_digits(nanos: i32, digits: u8) -> Result<(), FitError> {
     let fits = nanos % 10_i32.pow(9 - u32::from(digits.min(9))) == 0;
     if fits { Ok(()) } else { Err(TOO_FINE) }
 }

@@ -8,7 +8,7 @@ use ottla_wire::common::pattern::Pattern;
 use crate::database::{self, CONNECTION_KEYS};
 use crate::time;
 
-const OWN: &[ConfigKey] = &[
+const OTTLA_KEYS: &[ConfigKey] = &[
     ConfigKey::new("query.timeout.ms", Int, "The longest wait for an answer of the database.").default("60000").at_least(1),
     Placeholder::KEY,
     ConfigKey::new("binary.handling.mode", Text, "How the source has written bytes.").default("bytes").one_of(&[
@@ -133,9 +133,9 @@ fn check_zone(name: &str) -> Result<(), String> {
 }
 
 pub(crate) fn confluent_keys() -> ConfigDef {
-    database::config_def(CONFLUENT).with_keys(OWN)
+    database::config_def(CONFLUENT).with_keys(OTTLA_KEYS)
 }
 
 pub(crate) fn debezium_keys() -> ConfigDef {
-    ConfigDef::new(CONNECTION_KEYS).with_keys(DEBEZIUM).with_keys(OWN).with_keys(TUNING).with_prefix("connection.")
+    ConfigDef::new(CONNECTION_KEYS).with_keys(DEBEZIUM).with_keys(OTTLA_KEYS).with_keys(TUNING).with_prefix("connection.")
 }

@@ -44,7 +44,7 @@ pub(super) enum Loss {
 
 impl Loss {
     pub(super) fn discrepancy(self, table: &TableId, column: Option<&str>, settings: &Settings) -> Discrepancy {
-        let (kind, problem, cure) = match self {
+        let (kind, problem, suggested_fix) = match self {
             Loss::NullReplaced => (
                 "null-replaced",
                 "a null has become the default of its field",
@@ -53,7 +53,7 @@ impl Loss {
             Loss::Unavailable => (
                 "unavailable-value",
                 "an event lacks a large value and no row has it, so the new row has null, or else a default or the placeholder",
-                Placeholder::CURE.to_owned(),
+                Placeholder::FIX_HINT.to_owned(),
             ),
             Loss::OldRows { have_default: false } => (
                 "unknown-old-values",
@@ -165,7 +165,7 @@ impl Loss {
                 format!("drop the foreign keys that refer to the table, empty it, and {READ_AGAIN}"),
             ),
         };
-        Discrepancy { column: column.map(str::to_owned), ..Discrepancy::new(kind, table, problem, cure) }
+        Discrepancy { column: column.map(str::to_owned), ..Discrepancy::new(kind, table, problem, suggested_fix) }
     }
 }
 

@@ -30,7 +30,7 @@ use ottla_connect_api::{
 };
 
 use self::change::Change;
-pub(crate) use self::config::Original;
+pub(crate) use self::config::Flavor;
 use self::config::{Operation, Settings};
 use self::documents::DocumentColumns;
 use self::event::{Event, Kind};
@@ -46,7 +46,7 @@ use crate::driver::Table;
 
 pub(crate) struct JdbcSink {
     pub(crate) drivers: Drivers,
-    pub(crate) original: Original,
+    pub(crate) original: Flavor,
 }
 
 #[async_trait]
@@ -129,7 +129,7 @@ impl Task {
         let (settings, context) = (&*settings, &*context);
         let fitter = &Fitter { dialect: settings.dialect, zone: &database.zone, encoding: settings.encoding };
         let mut plan =
-            Plan { settings, context, fitter, documents, tables: BTreeMap::new(), runs: Vec::new(), losses: Losses::new(settings) };
+            TransactionPlan { settings, context, fitter, documents, tables: BTreeMap::new(), runs: Vec::new(), losses: Losses::new(settings) };
         let mut named: Option<(&str, TableId)> = None;
         let mut deleting = after_delete.clone();
         for sunk in records {
@@ -155,13 +155,13 @@ impl Task {
                 context.record(&Loss::SharedTableEmptied.discrepancy(id, None, settings), origin);
             }
             let skipped = match event.kind {
-                Kind::Delete | Kind::Tombstone if !settings.deletes && settings.original == Original::Debezium => Some(Loss::DeleteSkipped),
+                Kind::Delete | Kind::Tombstone if !settings.deletes && settings.original == Flavor::Debezium => Some(Loss::DeleteSkipped),
                 Kind::Truncate if !settings.truncates => Some(Loss::TruncateSkipped),
                 Kind::Truncate => {
                     let cascades = has_cascade(connection, id, settings.dialect).await?;
                     let is_in_doubt = may_be_merged(connection, id, &sunk.record).await?;
                     truncates
-                        .obstacle(id, &settings.naming, origin, event.source, is_in_doubt, context)
+                        .skip_reason(id, &settings.naming, origin, event.source, is_in_doubt, context)
                         .await?
                         .or(cascades.then_some(Loss::TruncateWithCascade))
                 }
@@ -185,7 +185,7 @@ impl Task {
     }
 }
 
-struct Plan<'a> {
+struct TransactionPlan<'a> {
     settings: &'a Settings,
     context: &'a Context,
     fitter: &'a Fitter<'a>,
@@ -195,9 +195,9 @@ struct Plan<'a> {
     losses: Losses<'a>,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> TransactionPlan<'a> {
     async fn add(&mut self, connection: &mut Connection, topic: &str, id: &TableId, change: &Change<'a>) -> Result<()> {
-        let Plan { settings, context, fitter, .. } = *self;
+        let TransactionPlan { settings, context, fitter, .. } = *self;
         if !self.runs.last().is_some_and(|run| run.takes(id, change)) {
             let (table, awaits_rows) = match self.tables.entry(id.clone()) {
                 Entry::Occupied(known) => (known.into_mut(), true),

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn debezium_makes_one_name_of_a_topic_or_a_field() {
+    fn debezium_naming_does_not_split_topics_or_fields_at_dots() {
         let source = Value::Map(vec![("schema".into(), "My".into()), ("table".into(), "a.\"b".into())]);
         let name = |format, keeps_dots, quotes| {
             let naming = Naming::new(format, Rule::Debezium { keeps_dots }, Dialect::Postgres, quotes);

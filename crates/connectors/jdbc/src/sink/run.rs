@@ -8,9 +8,9 @@ use ottla_connector_datum::debezium_name;
 use super::change::{Change, Entry};
 use super::config::{Operation, Settings};
 use super::documents::{self, DocumentColumns};
-use super::fit::{Fitter, Misfit};
+use super::fit::{Fitter, FitError};
 use super::loss::{Loss, Losses};
-use super::sql::{Layout, Role, Target};
+use super::sql::{Layout, Role, TargetColumn};
 use crate::database::{Connection, not_data};
 use crate::dialect::TableId;
 use crate::driver::{Cell, Column, Row, SqlType, Statement, Table, TableKind, find_column};
@@ -49,14 +49,14 @@ impl<'a> Run<'a> {
     ) -> Result<Run<'a>> {
         let target = |(at, entry): (usize, &Entry<'a>)| {
             let column = find_column(&table.columns, entry.name)?.clone();
-            Some(Target { field: entry.name, role: role(change, at, &column, settings), column })
+            Some(TargetColumn { field: entry.name, role: role(change, at, &column, settings), column })
         };
-        let targets: Vec<Target> = change.entries.iter().enumerate().filter_map(target).collect();
+        let targets: Vec<TargetColumn> = change.entries.iter().enumerate().filter_map(target).collect();
         let has_schema = change.entries.iter().all(|entry| entry.schema.is_some());
         // Fields that differ only in letter case may have one column. SQLite would drop a value,
         // which may be the record's key.
         let mut columns = HashSet::new();
-        if let Some(Target { column, .. }) = targets.iter().find(|it| !columns.insert(&it.column.name)) {
+        if let Some(TargetColumn { column, .. }) = targets.iter().find(|it| !columns.insert(&it.column.name)) {
             let message = format!("two fields have the column {}; rename one with ReplaceField", column.name);
             return Err(if has_schema { ConnectError::failed(message) } else { ConnectError::data(message) });
         }
@@ -91,7 +91,7 @@ impl<'a> Run<'a> {
     pub(super) fn takes(&self, table: &TableId, change: &Change) -> bool {
         let Layout { targets, key_count, .. } = &self.layout;
         let is_same =
-            |(at, it): (usize, &Target)| it.field == change.entries[at].name && it.role == role(change, at, &it.column, self.settings);
+            |(at, it): (usize, &TargetColumn)| it.field == change.entries[at].name && it.role == role(change, at, &it.column, self.settings);
         (self.table(), self.operation, *key_count, targets.len()) == (table, change.operation, change.key_count, change.entries.len())
             && targets.iter().enumerate().all(is_same)
             && self.is_whole == change.is_whole
@@ -100,7 +100,7 @@ impl<'a> Run<'a> {
 
     pub(super) fn push(&mut self, change: &Change<'a>, fitter: &Fitter, losses: &mut Losses<'a>) -> Result<()> {
         let mut row = Vec::with_capacity(self.layout.targets.len());
-        for (at, (Target { column, role, .. }, entry)) in self.layout.targets.iter().zip(&change.entries).enumerate() {
+        for (at, (TargetColumn { column, role, .. }, entry)) in self.layout.targets.iter().zip(&change.entries).enumerate() {
             let fitted = match role {
                 Role::Unavailable => Ok((self.unavailable(entry, column, fitter), None)),
                 // The first enum label is a temporary value until the row is written.
@@ -110,8 +110,8 @@ impl<'a> Run<'a> {
             };
             let advice = if change.is_whole { WIDEN } else { "" };
             let (cell, mut loss) = fitted.map_err(|misfit| match misfit {
-                Misfit::Value(reason) => ConnectError::data(format!("the value for the column {} {reason}{advice}", column.name)),
-                Misfit::Type(noun) => {
+                FitError::Value(reason) => ConnectError::data(format!("the value for the column {} {reason}{advice}", column.name)),
+                FitError::Type(noun) => {
                     let message = format!("the type of the column {} cannot hold {noun}{advice}", column.name);
                     // With a schema, the next records have that type too, unless they are documents.
                     if entry.schema.is_some() && !change.is_whole { ConnectError::failed(message) } else { ConnectError::data(message) }
@@ -164,7 +164,7 @@ impl<'a> Run<'a> {
         if self.operation == Operation::Truncate {
             return execute(connection, vec![layout.truncate()]).await.map(drop).map_err(not_data);
         }
-        self.enter_kept(&rows, connection, losses).await?;
+        self.record_kept(&rows, connection, losses).await?;
         let with_role = |role| layout.targets.iter().filter(move |it| it.role == role);
         let updates = |rows: &[Row], clears_labels| rows.iter().map(|row| layout.update(row, clears_labels)).collect::<Vec<_>>();
         let clearing = if with_role(Role::NoLabel).next().is_some() { updates(&rows, true) } else { Vec::new() };
@@ -181,7 +181,7 @@ impl<'a> Run<'a> {
             }
         } else {
             self.write_batches(rows, connection).await?;
-            for Target { column, .. } in with_role(Role::Unavailable) {
+            for TargetColumn { column, .. } in with_role(Role::Unavailable) {
                 origins.iter().for_each(|origin| losses.add(Loss::Unavailable, self.table(), Some(&column.name), origin));
             }
         }
@@ -189,7 +189,7 @@ impl<'a> Run<'a> {
     }
 
     /// Records a loss for each row that has a value in a `kept` column.
-    async fn enter_kept(&self, rows: &[Row], connection: &mut Connection, losses: &mut Losses<'a>) -> Result<()> {
+    async fn record_kept(&self, rows: &[Row], connection: &mut Connection, losses: &mut Losses<'a>) -> Result<()> {
         if self.kept.is_empty() || !matches!(self.operation, Operation::Upsert | Operation::Update) {
             return Ok(());
         }
@@ -244,12 +244,12 @@ fn role(change: &Change, at: usize, column: &Column, settings: &Settings) -> Rol
 }
 
 /// Returns whether a `TIMESTAMP` of MySQL gets a string with an offset.
-fn has_instant(targets: &[Target], change: &Change) -> bool {
+fn has_instant(targets: &[TargetColumn], change: &Change) -> bool {
     let is_instant = |entry: &Entry| match entry.schema.and_then(debezium_name) {
         Some(name) => name == "time.ZonedTimestamp",
         None => matches!(entry.value.as_str().and_then(|text| Moment::parse(text.trim())), Some(Moment::Instant(_))),
     };
-    let is_timestamp = |target: &Target| matches!(target.column.ty, SqlType::SessionTimestamp { .. });
+    let is_timestamp = |target: &TargetColumn| matches!(target.column.ty, SqlType::SessionTimestamp { .. });
     targets.iter().zip(&change.entries).any(|(target, entry)| is_timestamp(target) && is_instant(entry))
 }
 

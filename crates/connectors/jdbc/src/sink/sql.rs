@@ -22,13 +22,13 @@ pub(super) enum Role {
     NoLabel,
 }
 
-pub(super) struct Target<'a> {
+pub(super) struct TargetColumn<'a> {
     pub(super) field: &'a str,
     pub(super) column: Column,
     pub(super) role: Role,
 }
 
-impl Target<'_> {
+impl TargetColumn<'_> {
     fn is_inserted(&self) -> bool {
         let takes_default = self.role == Role::Unavailable && !self.column.nullable && self.column.has_default;
         !self.column.is_computed && !takes_default
@@ -44,22 +44,22 @@ pub(super) struct Layout<'a> {
     pub(super) dialect: Dialect,
     pub(super) table: TableId,
     /// Primary key columns come first.
-    pub(super) targets: Vec<Target<'a>>,
+    pub(super) targets: Vec<TargetColumn<'a>>,
     pub(super) key_count: usize,
     /// Further columns, which are set to null in an existing row.
     pub(super) cleared: Vec<String>,
 }
 
 impl Layout<'_> {
-    fn keys(&self) -> &[Target<'_>] {
+    fn keys(&self) -> &[TargetColumn<'_>] {
         &self.targets[..self.key_count]
     }
 
-    fn others(&self) -> &[Target<'_>] {
+    fn others(&self) -> &[TargetColumn<'_>] {
         &self.targets[self.key_count..]
     }
 
-    fn name(&self, target: &Target) -> String {
+    fn name(&self, target: &TargetColumn) -> String {
         self.dialect.quote(&target.column.name)
     }
 
@@ -67,8 +67,8 @@ impl Layout<'_> {
         self.cleared.iter().map(|name| format!("{}=NULL", self.dialect.quote(name))).collect()
     }
 
-    fn sql(&self, text: String) -> Sql {
-        Sql { dialect: self.dialect, text, parameters: 0 }
+    fn sql(&self, text: String) -> SqlBuilder {
+        SqlBuilder { dialect: self.dialect, text, parameters: 0 }
     }
 
     /// Returns the immutable non-key columns. An update skips rows that differ in one.
@@ -200,23 +200,23 @@ impl Layout<'_> {
         sql.add(" WHERE ");
         sql.each(compared(), " AND ", |sql, (it, _)| sql.equals(&it.column));
         let cell =
-            |(it, cell): (&Target, &Cell)| if clears_labels && it.role == Role::NoLabel { Cell::Text(String::new()) } else { cell.clone() };
+            |(it, cell): (&TargetColumn, &Cell)| if clears_labels && it.role == Role::NoLabel { Cell::Text(String::new()) } else { cell.clone() };
         Statement { sql: sql.text, parameters: assigned().chain(compared()).map(cell).collect() }
     }
 }
 
-struct Sql {
+struct SqlBuilder {
     dialect: Dialect,
     text: String,
     parameters: usize,
 }
 
-impl Sql {
+impl SqlBuilder {
     fn add(&mut self, text: &str) {
         self.text.push_str(text);
     }
 
-    fn each<T>(&mut self, items: impl IntoIterator<Item = T>, separator: &str, write: impl Fn(&mut Sql, T)) {
+    fn each<T>(&mut self, items: impl IntoIterator<Item = T>, separator: &str, write: impl Fn(&mut SqlBuilder, T)) {
         for (at, item) in items.into_iter().enumerate() {
             self.add(if at == 0 { "" } else { separator });
             write(self, item);
@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     fn layout(dialect: Dialect, width: usize) -> Layout<'static> {
-        let target = |field| Target { field, column: Column::new(field, SqlType::Integer(64)), role: Role::Given };
+        let target = |field| TargetColumn { field, column: Column::new(field, SqlType::Integer(64)), role: Role::Given };
         Layout {
             dialect,
             table: TableId::new(None, "t"),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upsert_for_postgres_ends_before_a_key_comes_again() {
+    fn a_postgres_upsert_is_split_at_a_repeated_key() {
         let sql =
             |values| format!(r#"INSERT INTO "t" ("id","a""`") VALUES {values} ON CONFLICT ("id") DO UPDATE SET "a""`"=EXCLUDED."a""`""#);
         assert_eq!(statements(&layout(Dialect::Postgres, 2), Operation::Upsert, &[1, 2, 1]), [sql("($1,$2),($3,$4)"), sql("($1,$2)")]);
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_exists_loses_what_its_document_lacks() {
+    fn columns_missing_from_a_document_are_cleared() {
         let clearing = |dialect, width| Layout { cleared: vec!["x".to_owned(), "y".to_owned()], ..layout(dialect, width) };
         let upsert = |dialect| statements(&clearing(dialect, 1), Operation::Upsert, &[1]).remove(0);
         assert!(upsert(Dialect::Postgres).ends_with(r#"DO UPDATE SET "x"=NULL,"y"=NULL"#));

@@ -11,7 +11,7 @@ use ottla_connect_api::{ConnectError, Context, ErrorKind, Logical, Result, Schem
 use ottla_connector_datum::{Datum, debezium_name, hex};
 
 use super::change::{Change, Entry};
-use super::config::{Operation, Settings, Words};
+use super::config::{Operation, Settings, KeyNames};
 use super::fit::Fitter;
 use super::loss::Loss;
 use crate::database::{Connection, not_data};
@@ -33,7 +33,7 @@ impl Structure<'_> {
     /// Brings `table` up to what the change needs. It stays `None` for a delete from a table that the
     /// sink has yet to create, because a key alone does not say which columns it will have.
     pub(super) async fn prepare(mut self, table: &mut Option<Table>, change: &Change<'_>) -> Result<()> {
-        let (settings, Words { create, pk_fields, .. }) = (self.settings, self.settings.words);
+        let (settings, KeyNames { create, pk_fields, .. }) = (self.settings, self.settings.words);
         let table = match table {
             Some(table) => table,
             None if !settings.creates => {
@@ -84,7 +84,7 @@ impl Structure<'_> {
     }
 
     async fn add_column(&mut self, entry: &Entry<'_>, is_key: bool, change: &Change<'_>) -> Result<Table> {
-        let Words { pk_fields, evolve, field_list, .. } = self.settings.words;
+        let KeyNames { pk_fields, evolve, field_list, .. } = self.settings.words;
         let missing = |advice: &str| Err(ConnectError::failed(format!("the table has no column {}; {advice}", entry.name)));
         let schema = match entry.schema {
             _ if is_key => return missing(&format!("it belongs to the primary key, so add it yourself or correct {pk_fields}")),

@@ -33,7 +33,7 @@ const ROUTERS_KEY: &str = "__dbz__physicalTableIdentifier";
 /// The origin of events: topic, connector, database, schema and table.
 type Feed<T> = [T; 5];
 
-struct Seen {
+struct TableHistory {
     /// `None` if the table has several sources.
     feed: Option<Feed<String>>,
     was_emptied: bool,
@@ -45,7 +45,7 @@ pub(super) struct Truncates {
     /// A transform may give the records of any topic any name.
     has_transforms: bool,
     single_source: Vec<Pattern>,
-    seen: BTreeMap<TableId, Seen>,
+    seen: BTreeMap<TableId, TableHistory>,
 }
 
 fn feed<'a>(origin: &'a Origin, source: Option<&'a Value>) -> Feed<&'a str> {
@@ -71,7 +71,7 @@ impl Truncates {
         if let Some(seen) = self.seen.get_mut(table) {
             return seen.feed.take_if(|known| *known != feed).is_some() && seen.was_emptied;
         } else if self.seen.len() < MAX_TABLES {
-            self.seen.insert(table.clone(), Seen { feed: Some(feed.map(str::to_owned)), was_emptied: false });
+            self.seen.insert(table.clone(), TableHistory { feed: Some(feed.map(str::to_owned)), was_emptied: false });
         }
         false
     }
@@ -83,7 +83,7 @@ impl Truncates {
     }
 
     /// Returns why a truncate must be skipped, if it must.
-    pub(super) async fn obstacle(
+    pub(super) async fn skip_reason(
         &self,
         table: &TableId,
         naming: &Naming,
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_is_emptied_only_if_the_config_or_the_user_rules_other_sources_out() {
+    fn a_table_is_truncated_only_if_known_to_have_one_source() {
         let (shared, unknown) = (Some(Loss::TruncateOfSharedTable), Some(Loss::TruncateOfUnknownSources));
         let cases = [
             ("copy", "", "shop.a.orders", "", None),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_source_overrules_the_user_and_is_told_once_if_it_follows_a_truncate() {
+    fn a_second_source_blocks_truncates_and_is_reported_once_after_one() {
         let (mut truncates, table) = (truncates("single=.*"), TableId::new(None, "t"));
         let origin = |topic: &str| Origin::new(TopicPartition::new(topic, 0), 0);
         assert!(!truncates.see(&table, &origin("a"), None));

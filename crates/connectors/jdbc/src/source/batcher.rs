@@ -9,7 +9,7 @@ use super::position::Position;
 
 const MAX_BYTES: usize = 2 << 20;
 
-pub(super) type Cut = (Vec<Record>, Option<Position>);
+pub(super) type RowBatch = (Vec<Record>, Option<Position>);
 
 pub(super) struct Batcher {
     max_rows: usize,
@@ -26,7 +26,7 @@ impl Batcher {
     }
 
     /// Adds a row, and returns a batch of earlier rows if they fill one.
-    pub(super) fn push(&mut self, record: Record, size_bytes: usize, position: Position) -> Option<Cut> {
+    pub(super) fn push(&mut self, record: Record, size_bytes: usize, position: Position) -> Option<RowBatch> {
         if let Some(last) = self.last.replace(position).filter(|last| *last != position) {
             self.finished = Some((self.records.len(), self.size_bytes, last));
         }
@@ -43,7 +43,7 @@ impl Batcher {
     }
 
     /// Returns the last batch of a query that had rows.
-    pub(super) fn finish(self) -> Option<Cut> {
+    pub(super) fn finish(self) -> Option<RowBatch> {
         self.last.map(|last| (self.records, Some(last)))
     }
 }
@@ -57,11 +57,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_position_never_lies_among_equal_rows(mut ids in prop::collection::vec(0..12_i64, 1..60), max_rows in 1..8_usize) {
+        fn an_offset_never_splits_rows_with_the_same_position(mut ids in prop::collection::vec(0..12_i64, 1..60), max_rows in 1..8_usize) {
             ids.sort_unstable();
             let mut batcher = Batcher::new(max_rows);
             let row = |id: i64| Record::new("t", Data::default(), Data::schemaless(id));
-            let mut cuts: Vec<Cut> = ids.iter().filter_map(|id| batcher.push(row(*id), 1, Position { timestamp: None, id: Some(*id) })).collect();
+            let mut cuts: Vec<RowBatch> = ids.iter().filter_map(|id| batcher.push(row(*id), 1, Position { timestamp: None, id: Some(*id) })).collect();
             cuts.extend(batcher.finish());
             let mut sent = Vec::new();
             for (records, position) in cuts {

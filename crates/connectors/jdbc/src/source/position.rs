@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_have_the_form_of_javas() {
+    fn offset_format_matches_java() {
         for (text, ms, nanos) in [("1970-01-01 00:00:01.234567Z", 1234, 234_567_000), ("1969-12-31 23:59:59.9995Z", -1, 999_500_000)] {
             let position = Position { timestamp: Moment::parse(text), id: Some(7) };
             let offset = map(json!({"incrementing": 7, "timestamp": ms, "timestamp_nanos": nanos}));

@@ -10,7 +10,7 @@ use ottla_connect_api::{ConnectError, Context, Data, ErrorKind, Offsets, Record,
 use tokio::sync::mpsc::Sender;
 use tokio::time::Instant;
 
-use super::batcher::{Batcher, Cut};
+use super::batcher::{Batcher, RowBatch};
 use super::config::Settings;
 use super::position::{self, Position};
 use super::query::{self, Query};
@@ -150,7 +150,7 @@ impl Reader {
         Ok(())
     }
 
-    async fn send(&self, input: &mut Input, (records, position): Cut) {
+    async fn send(&self, input: &mut Input, (records, position): RowBatch) {
         let mut batch = SourceBatch::default();
         batch.records = records;
         let partition = position::partition(input.table.as_ref());

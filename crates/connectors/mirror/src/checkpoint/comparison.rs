@@ -12,11 +12,11 @@ use tokio::time::timeout;
 
 use super::reader::Reader;
 use crate::flow::{Flow, Side};
-use crate::runs::Pair;
+use crate::runs::OffsetPair;
 
-const LIMIT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// A fetch that waits at the end of one partition would hold up the next comparison.
-const QUICK: (&str, &str) = ("fetch.max.wait.ms", "50");
+const SHORT_FETCH_WAIT: (&str, &str) = ("fetch.max.wait.ms", "50");
 
 pub(super) struct Comparison {
     source: Reader,
@@ -25,12 +25,12 @@ pub(super) struct Comparison {
 
 impl Comparison {
     pub(super) async fn connect(flow: &Flow) -> Result<Comparison> {
-        let source = Reader::connect(flow, Side::Source, &[QUICK]).await?;
-        Ok(Comparison { source, target: Reader::connect(flow, Side::Target, &[QUICK, ("isolation.level", "read_committed")]).await? })
+        let source = Reader::connect(flow, Side::Source, &[SHORT_FETCH_WAIT]).await?;
+        Ok(Comparison { source, target: Reader::connect(flow, Side::Target, &[SHORT_FETCH_WAIT, ("isolation.level", "read_committed")]).await? })
     }
 
     /// Advances `pair` towards the source `offset`. Returns whether it ran out of time.
-    pub(super) async fn advance(&mut self, partitions: [&TopicPartition; 2], pair: &mut Pair, offset: i64) -> Result<bool, ConsumerError> {
+    pub(super) async fn advance(&mut self, partitions: [&TopicPartition; 2], pair: &mut OffsetPair, offset: i64) -> Result<bool, ConsumerError> {
         let start = *pair;
         let walk = async {
             self.source.seek(partitions[0], Some(pair.upstream))?;
@@ -38,11 +38,11 @@ impl Comparison {
             let (source_end, target_end) = (offset.min(self.source.stable_end().await?), self.target.stable_end().await?);
             while let Some(original) = self.source.next(source_end).await? {
                 let Some(copy) = self.target.next(target_end).await?.filter(|copy| is_copy(&original, copy)) else { break };
-                *pair = Pair { upstream: original.offset + 1, downstream: copy.offset + 1 };
+                *pair = OffsetPair { upstream: original.offset + 1, downstream: copy.offset + 1 };
             }
             Ok(())
         };
-        match timeout(LIMIT, walk).await {
+        match timeout(TIMEOUT, walk).await {
             // Retention has deleted the records on one side.
             Ok(Ok(()) | Err(ConsumerError::OffsetOutOfRange { .. })) => Ok(false),
             Ok(Err(error)) => Err(error),

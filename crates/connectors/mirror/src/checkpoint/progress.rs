@@ -11,7 +11,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::flow::Flow;
-use crate::window::{Spread, Window};
+use crate::window::{Stats, Window};
 
 macro_rules! gauge {
     ($name:literal, $help:literal) => {
@@ -52,7 +52,7 @@ impl Progress {
     /// Records a checkpoint that the target has acknowledged.
     pub(super) fn note_written(&self, name: &str, partition: TopicPartition, made_at: Instant) {
         if let Some(group) = self.groups.lock().get_mut(name) {
-            group.latencies.entry(partition).or_default().add(&Spread::of(made_at.elapsed().as_millis() as f64), Instant::now());
+            group.latencies.entry(partition).or_default().add(&Stats::of(made_at.elapsed().as_millis() as f64), Instant::now());
         }
     }
 }

@@ -21,10 +21,10 @@ use super::commits::commit;
 use super::comparison::Comparison;
 use super::progress::Progress;
 use super::reader::Reader;
-use crate::extents::{Extents, extents};
+use crate::extents::{OffsetRanges, extents};
 use crate::flow::{Flow, Side, cluster_id};
-use crate::formats::{Checkpoint, Start, has_other_target, is_of_replaced_task, read_sync, target_header};
-use crate::runs::{Pair, Runs, Translation};
+use crate::formats::{Checkpoint, TaskStart, has_other_target, is_from_zombie, read_sync, target_header};
+use crate::runs::{OffsetPair, Runs, Translation};
 
 /// The maximum number of offset runs across all partitions, at 32 bytes each.
 const MAX_RUNS: usize = 500_000;
@@ -34,8 +34,8 @@ const COMPARING_TIME: Duration = Duration::from_secs(10);
 /// The progress of a log comparison for an offset that no sync covers.
 #[derive(Clone, Copy)]
 struct Search {
-    start: Pair,
-    reached: Pair,
+    start: OffsetPair,
+    reached: OffsetPair,
     is_over: bool,
 }
 
@@ -43,7 +43,7 @@ struct Search {
 type Positions = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
 #[derive(Default)]
-struct Outcome {
+struct GroupResult {
     checkpoints: Vec<Checkpoint>,
     /// The number of partitions in which the group's offset has no checkpoint at all.
     untranslated: usize,
@@ -59,9 +59,9 @@ pub(super) struct Rounds {
     syncs: Reader,
     runs: HashMap<TopicPartition, Runs>,
     /// The start of the latest task that has written a sync for each partition.
-    starts: HashMap<TopicPartition, Start>,
+    starts: HashMap<TopicPartition, TaskStart>,
     /// The last checkpoint of each group for each partition of the target.
-    written: HashMap<(String, TopicPartition), Pair>,
+    written: HashMap<(String, TopicPartition), OffsetPair>,
     /// The searches of the current and of the previous round.
     searches: [HashMap<(TopicPartition, i64), Search>; 2],
     /// Kept for one round only.
@@ -103,7 +103,7 @@ impl Rounds {
             sleep_until(next_commits.map_or(next_checkpoints, |next| next.min(next_checkpoints))).await;
             let now = Instant::now();
             let (emits, commits) = (now >= next_checkpoints, next_commits.is_some_and(|next| now >= next));
-            for (group, Outcome { mut checkpoints, untranslated, mut has_error }) in self.round().await? {
+            for (group, GroupResult { mut checkpoints, untranslated, mut has_error }) in self.round().await? {
                 if commits
                     && !checkpoints.is_empty()
                     && let Err(error) = commit(&self.target, &group, &checkpoints).await
@@ -147,7 +147,7 @@ impl Rounds {
             let Some((partition, new)) = read_sync(key, value, &record.headers) else { return };
             // Ignore a zombie task's syncs. It rewrites only its buffered records, and a group
             // moved to those would skip the successor's copies of all later ones.
-            if is_of_replaced_task(&record.headers, record.offset, self.starts.entry(partition.clone()).or_default()) {
+            if is_from_zombie(&record.headers, record.offset, self.starts.entry(partition.clone()).or_default()) {
                 return;
             }
             if !self.runs.contains_key(&partition) && (self.runs.len() + 1).is_power_of_two() {
@@ -162,7 +162,7 @@ impl Rounds {
     }
 
     /// Leaves out the groups whose offsets cannot be read.
-    async fn round(&mut self) -> Result<Vec<(String, Outcome)>> {
+    async fn round(&mut self) -> Result<Vec<(String, GroupResult)>> {
         let positions = self.positions().await;
         // The syncs are read after the offsets, so that they cover as many of them as possible.
         self.read_syncs().await?;
@@ -187,8 +187,8 @@ impl Rounds {
         self.runs.get(partition).is_some_and(|runs| !matches!(runs.translate(offset), Translation::Between { before: None, .. }))
     }
 
-    async fn translate_group(&mut self, group: &str, offsets: Positions, originals: &Extents, copies: &Extents) -> Outcome {
-        let mut outcome = Outcome::default();
+    async fn translate_group(&mut self, group: &str, offsets: Positions, originals: &OffsetRanges, copies: &OffsetRanges) -> GroupResult {
+        let mut outcome = GroupResult::default();
         for (original, OffsetAndMetadata { offset, metadata, .. }) in offsets {
             let partition = self.flow.remote_partition(&original);
             let copy = match copies.get(&partition) {
@@ -204,9 +204,9 @@ impl Rounds {
             // An offset after the end belongs to a copy that has been deleted.
             let translated = self.translate(group, [&original, &partition], offset).await.filter(|it| *it <= copy.end);
             let source_start = originals.get(&original).and_then(|extent| Some(extent.as_ref().ok()?.start));
-            match place(translated, offset, source_start, copy, last) {
+            match target_offset(translated, offset, source_start, copy, last) {
                 Some(downstream) => {
-                    let offsets = Pair { upstream: offset, downstream };
+                    let offsets = OffsetPair { upstream: offset, downstream };
                     outcome.checkpoints.push(Checkpoint { group: group.to_owned(), partition, offsets, metadata });
                 }
                 None => outcome.untranslated += usize::from(last.is_none_or(|last| last.upstream != offset)),
@@ -259,7 +259,7 @@ impl Rounds {
         Some(search.reached.downstream.max(last.map_or(0, |last| last.downstream)))
     }
 
-    async fn compare(&mut self, partitions: [&TopicPartition; 2], pair: &mut Pair, offset: i64) -> Result<bool> {
+    async fn compare(&mut self, partitions: [&TopicPartition; 2], pair: &mut OffsetPair, offset: i64) -> Result<bool> {
         let mut comparison = match self.comparison.take() {
             Some(comparison) => comparison,
             None => Comparison::connect(&self.flow).await?,
@@ -275,7 +275,7 @@ impl Rounds {
 ///
 /// Without a translation, the target's start is safe but may repeat much. It is used only if that
 /// repeats nothing, or if the group has read none of the records that the source has.
-fn place(translated: Option<i64>, offset: i64, source_start: Option<i64>, copy: &Range<i64>, last: Option<Pair>) -> Option<i64> {
+fn target_offset(translated: Option<i64>, offset: i64, source_start: Option<i64>, copy: &Range<i64>, last: Option<OffsetPair>) -> Option<i64> {
     if let Some(downstream) = translated {
         // An offset that retention has passed would send a consumer to the end by default.
         return Some(downstream.max(copy.start));
@@ -291,9 +291,9 @@ async fn open(flow: &Flow, side: Side, topic: &str) -> Result<Reader> {
     Ok(reader)
 }
 
-type Visit<'a> = dyn FnMut(&[u8], &[u8], &ConsumerRecord) + Send + 'a;
+type RecordVisitor<'a> = dyn FnMut(&[u8], &[u8], &ConsumerRecord) + Send + 'a;
 
-async fn read_to_end(flow: &Flow, side: Side, topic: &str, reader: &mut Reader, visit: &mut Visit<'_>) -> Result<()> {
+async fn read_to_end(flow: &Flow, side: Side, topic: &str, reader: &mut Reader, visit: &mut RecordVisitor<'_>) -> Result<()> {
     let (doing, limit) = (format!("read {topic}"), flow.config.millis("admin.timeout.ms"));
     let end = reader.stable_end().await.map_err(|error| flow.failure(side, &doing, &error))?;
     loop {
@@ -311,17 +311,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_without_a_translation_goes_to_the_start_of_the_copy_unless_that_repeats_much() {
-        let last = |upstream, downstream| Some(Pair { upstream, downstream });
+    fn untranslated_offsets_fall_back_to_the_log_start_unless_much_is_reread() {
+        let last = |upstream, downstream| Some(OffsetPair { upstream, downstream });
         // The copy is empty: it is new, retention has emptied it, or it was re-created.
-        assert_eq!(place(None, 0, Some(0), &(0..0), None), Some(0));
-        assert_eq!(place(None, 50, None, &(7..7), None), Some(7));
-        assert_eq!(place(None, 50, Some(0), &(0..0), last(50, 50)), Some(0));
+        assert_eq!(target_offset(None, 0, Some(0), &(0..0), None), Some(0));
+        assert_eq!(target_offset(None, 50, None, &(7..7), None), Some(7));
+        assert_eq!(target_offset(None, 50, Some(0), &(0..0), last(50, 50)), Some(0));
         // The first records have no sync, or the source has only records that the group has not read.
-        assert_eq!(place(None, 0, Some(0), &(0..3), None), Some(0));
-        assert_eq!(place(None, 50, Some(50), &(0..3), last(50, 0)), Some(0));
-        assert_eq!(place(None, 50, Some(50), &(0..50), last(50, 50)), None);
-        assert_eq!(place(None, 50, Some(0), &(0..60), None), None);
-        assert_eq!([5, 20].map(|translated| place(Some(translated), 50, Some(0), &(10..60), None)), [Some(10), Some(20)]);
+        assert_eq!(target_offset(None, 0, Some(0), &(0..3), None), Some(0));
+        assert_eq!(target_offset(None, 50, Some(50), &(0..3), last(50, 0)), Some(0));
+        assert_eq!(target_offset(None, 50, Some(50), &(0..50), last(50, 50)), None);
+        assert_eq!(target_offset(None, 50, Some(0), &(0..60), None), None);
+        assert_eq!([5, 20].map(|translated| target_offset(Some(translated), 50, Some(0), &(10..60), None)), [Some(10), Some(20)]);
     }
 }

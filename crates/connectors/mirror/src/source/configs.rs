@@ -14,15 +14,15 @@ use ottla_client::admin::{ConfigEntry, ConfigSource};
 use crate::flow::Flow;
 
 /// A remote topic's desired configs. `None` means the target's default.
-pub(super) type Wanted = BTreeMap<String, Option<String>>;
+pub(super) type DesiredConfigs = BTreeMap<String, Option<String>>;
 
 /// Per-topic history, which distinguishes synced config values from those set by a user.
 #[derive(Default)]
-pub(super) struct Followed {
+pub(super) struct ConfigHistory {
     /// The last value that the source had for each config, unless its broker's file gave it.
     values: BTreeMap<String, String>,
-    /// The configs that [`Followed::strays`] has already reported.
-    told: BTreeSet<String>,
+    /// The configs that [`ConfigHistory::strays`] has already reported.
+    reported: BTreeSet<String>,
 }
 
 /// A config set on the remote topic that differs from the source's static broker config.
@@ -42,7 +42,7 @@ fn copied<'a>(flow: &'a Flow, entries: &'a [ConfigEntry]) -> impl Iterator<Item 
     entries.iter().filter(|it| !it.is_read_only && !it.is_sensitive && !flow.excluded_configs.has(&it.name))
 }
 
-fn keep_tiered(wanted: &mut Wanted, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) {
+fn keep_tiered(wanted: &mut DesiredConfigs, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) {
     let is_tiered =
         |entries: &[ConfigEntry]| own_value(entries, "remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
     match copy {
@@ -54,11 +54,11 @@ fn keep_tiered(wanted: &mut Wanted, source: &[ConfigEntry], copy: Option<&[Confi
     }
 }
 
-impl Followed {
+impl ConfigHistory {
     /// `copy` is `None` if its configs are unknown.
-    pub(super) fn wanted(&mut self, flow: &Flow, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) -> Wanted {
+    pub(super) fn wanted(&mut self, flow: &Flow, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) -> DesiredConfigs {
         let copies_defaults = flow.config.string("use.defaults.from") == "source";
-        let mut wanted = Wanted::new();
+        let mut wanted = DesiredConfigs::new();
         for entry in copied(flow, source) {
             let name = &entry.name;
             if entry.source != ConfigSource::StaticBrokerConfig {
@@ -82,7 +82,7 @@ impl Followed {
         let mut strays = Vec::new();
         for entry in copied(flow, source).filter(|it| it.source == ConfigSource::StaticBrokerConfig) {
             let Some((of_copy, of_source)) = own_value(copy, &entry.name).zip(entry.value.as_deref()) else { continue };
-            if of_copy != of_source && !self.values.contains_key(&entry.name) && self.told.insert(entry.name.clone()) {
+            if of_copy != of_source && !self.values.contains_key(&entry.name) && self.reported.insert(entry.name.clone()) {
                 strays.push(Stray { name: entry.name.clone(), of_copy: of_copy.to_owned(), of_source: of_source.to_owned() });
             }
         }
@@ -105,22 +105,22 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_stops_being_tiered_does_not_empty_its_copy() {
+    fn disabling_tiering_on_the_source_keeps_the_target_tiered() {
         let entry = |name: &str, value| ConfigEntry { name: name.to_owned(), ..retention(value, DynamicTopicConfig)[0].clone() };
         let properties = [("source.cluster.alias".to_owned(), "A".to_owned())];
         let flow = Flow::new(&crate::keys::definition().parse(&properties.into()).unwrap(), &Properties::new()).unwrap();
         let source = [entry("remote.storage.enable", "false"), entry("remote.log.delete.on.disable", "true"), entry("retention.ms", "7")];
-        let wanted = Followed::default().wanted(&flow, &source, Some(&[entry("remote.storage.enable", "true")]));
+        let wanted = ConfigHistory::default().wanted(&flow, &source, Some(&[entry("remote.storage.enable", "true")]));
         assert_eq!(Vec::from_iter(wanted.into_keys()), ["retention.ms"]);
-        assert_eq!(Followed::default().wanted(&flow, &source, None)["remote.log.delete.on.disable"], None);
+        assert_eq!(ConfigHistory::default().wanted(&flow, &source, None)["remote.log.delete.on.disable"], None);
     }
 
     #[test]
-    fn a_removed_config_leaves_the_copy_only_if_the_flow_has_put_it_there() {
+    fn only_synced_configs_are_removed_from_the_target() {
         let properties = [("source.cluster.alias".to_owned(), "A".to_owned())];
         let flow = Flow::new(&crate::keys::definition().parse(&properties.into()).unwrap(), &Properties::new()).unwrap();
         let (short, of_broker) = (retention("60", DynamicTopicConfig), retention("1000", StaticBrokerConfig));
-        let mut followed = Followed::default();
+        let mut followed = ConfigHistory::default();
         assert_eq!(followed.wanted(&flow, &short, None)["retention.ms"].as_deref(), Some("60"));
         // The first attempt to remove it may fail.
         for _ in 0..2 {
@@ -132,6 +132,6 @@ mod tests {
         let stray = Stray { name: "retention.ms".to_owned(), of_copy: "-1".to_owned(), of_source: "1000".to_owned() };
         assert_eq!(followed.strays(&flow, &of_broker, &of_user), [stray]);
         assert_eq!(followed.strays(&flow, &of_broker, &of_user), []);
-        assert!(Followed::default().wanted(&flow, &of_broker, Some(&short)).is_empty());
+        assert!(ConfigHistory::default().wanted(&flow, &of_broker, Some(&short)).is_empty());
     }
 }

@@ -18,7 +18,7 @@ use ottla_connect_api::{
 };
 use tokio::time::{Instant, timeout};
 
-use self::target::{Clusters, Memory, PartitionCounts};
+use self::target::{Clusters, Histories, PartitionCounts};
 use self::task::{ASSIGNED, Task};
 use crate::flow::{Flow, interval};
 use crate::formats::check_offsets;
@@ -29,13 +29,13 @@ const TOPICS: &str = "refresh.topics";
 const CONFIGS: &str = "sync.topic.configs";
 const ACLS: &str = "sync.topic.acls";
 /// If the clusters do not respond in this time, validation passes, as in Java.
-const VALIDATION_LIMIT: Duration = Duration::from_secs(5);
+const VALIDATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct MirrorSource {
     /// The topics being mirrored. `None` before the first refresh.
     topics: Option<PartitionCounts>,
-    memory: Memory,
+    memory: Histories,
     /// When each activity last began.
     began: BTreeMap<&'static str, Instant>,
 }
@@ -71,7 +71,7 @@ impl Connector for MirrorSource {
         let flow = Flow::new(config, &Properties::new()).ok().filter(|_| problems.is_empty() && config.boolean("enabled"));
         let Some(flow) = flow else { return problems };
         let look = async { Clusters::connect(&flow).await.ok()?.selected_topics().await.err() };
-        let error = timeout(VALIDATION_LIMIT, look).await.ok().flatten();
+        let error = timeout(VALIDATION_TIMEOUT, look).await.ok().flatten();
         let refusal = error.filter(|error| error.kind() == ottla_connect_api::ErrorKind::Config);
         refusal.map(|error| ConfigProblem::new("topics", error.to_string())).into_iter().collect()
     }

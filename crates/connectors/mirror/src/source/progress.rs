@@ -19,11 +19,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::flow::{Flow, Side};
-use crate::window::{Spread, Window};
+use crate::window::{Stats, Window};
 
-const WATCH_PAUSE: Duration = Duration::from_secs(2);
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a leaderless partition may delay fetching the other end offsets.
-const WATCH_LIMIT: Duration = Duration::from_secs(5);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than a typical transaction, whose records count only after its commit.
 const STALL: Duration = Duration::from_secs(120);
 const MAX_ENDS: usize = 64;
@@ -44,7 +44,7 @@ const LOST: Gauge<'_> = gauge!("lost_offsets", "The offsets that the source dele
 const LAST_COMMIT: Gauge<'_> = gauge!("last_commit_timestamp_seconds", "When the partition's position was last stored.");
 const UNCOPIED: Gauge<'_> = gauge!("uncopied_topics", "The selected topics of which no task copies all partitions.");
 
-pub(super) struct Lane {
+pub(super) struct PartitionMetrics {
     remote_topic: String,
     partition: String,
     pub(super) records: Window,
@@ -67,9 +67,9 @@ pub(super) struct Lane {
     moved_at: Instant,
 }
 
-impl Lane {
-    fn new(remote_topic: String, partition: i32, now: Instant) -> Lane {
-        Lane {
+impl PartitionMetrics {
+    fn new(remote_topic: String, partition: i32, now: Instant) -> PartitionMetrics {
+        PartitionMetrics {
             remote_topic,
             partition: partition.to_string(),
             records: Window::default(),
@@ -88,16 +88,16 @@ impl Lane {
     }
 
     /// Records a read that starts at the offset `first`.
-    pub(super) fn note_read(&mut self, first: i64, ages: &Spread, now: Instant) {
+    pub(super) fn note_read(&mut self, first: i64, ages: &Stats, now: Instant) {
         self.age.add(ages, now);
         self.copied.get_or_insert(first);
         self.backlog_ms.get_or_insert(ages.max().unwrap_or(0.0).max(0.0));
     }
 
     /// Counts records that the target has acknowledged.
-    pub(super) fn count(&mut self, records: usize, bytes: usize, ages: &Spread, now: Instant) {
-        self.records.add(&Spread::of(records as f64), now);
-        self.bytes.add(&Spread::of(bytes as f64), now);
+    pub(super) fn count(&mut self, records: usize, bytes: usize, ages: &Stats, now: Instant) {
+        self.records.add(&Stats::of(records as f64), now);
+        self.bytes.add(&Stats::of(bytes as f64), now);
         self.latency.add(ages, now);
     }
 
@@ -140,27 +140,27 @@ impl Lane {
 /// The partitions of one task, in the order of its config.
 pub(super) struct Progress {
     aliases: [String; 2],
-    lanes: Mutex<Vec<Lane>>,
+    lanes: Mutex<Vec<PartitionMetrics>>,
     watcher: Mutex<JoinSet<()>>,
 }
 
 impl Progress {
     /// Returns the task's metrics, and watches the source until the worker drops them.
     pub(super) fn watch(flow: &Flow, context: &Context, partitions: &[TopicPartition]) -> Result<Arc<Progress>> {
-        let lane = |id: &TopicPartition| Lane::new(flow.remote_topic(&id.topic), id.partition, Instant::now());
+        let lane = |id: &TopicPartition| PartitionMetrics::new(flow.remote_topic(&id.topic), id.partition, Instant::now());
         let progress = context.gauges(|| Progress {
             aliases: flow.aliases(),
             lanes: Mutex::new(partitions.iter().map(lane).collect()),
             watcher: Mutex::default(),
         });
-        let client = flow.client(Side::Source, ClientKind::Admin, &[], &[])?.with_call_timeout(WATCH_LIMIT);
+        let client = flow.client(Side::Source, ClientKind::Admin, &[], &[])?.with_call_timeout(WATCH_TIMEOUT);
         let mut watcher = JoinSet::new();
         watcher.spawn(watch_ends(Arc::downgrade(&progress), client, partitions.to_vec()));
         *progress.watcher.lock() = watcher;
         Ok(progress)
     }
 
-    pub(super) fn lanes(&self) -> MutexGuard<'_, Vec<Lane>> {
+    pub(super) fn lanes(&self) -> MutexGuard<'_, Vec<PartitionMetrics>> {
         self.lanes.lock()
     }
 }
@@ -170,7 +170,7 @@ async fn watch_ends(progress: Weak<Progress>, client: ClientConfig, partitions: 
     let source = loop {
         match Admin::connect(&client).await {
             Ok(source) => break source,
-            Err(_) => sleep(WATCH_LIMIT).await,
+            Err(_) => sleep(WATCH_TIMEOUT).await,
         }
     };
     let latest: BTreeMap<_, _> = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect_map();
@@ -185,7 +185,7 @@ async fn watch_ends(progress: Weak<Progress>, client: ClientConfig, partitions: 
             }
         }
         drop(progress);
-        sleep(WATCH_PAUSE).await;
+        sleep(WATCH_INTERVAL).await;
     }
 }
 
@@ -233,10 +233,10 @@ impl Coverage {
     pub(super) fn set(flow: &Flow, context: &Context, uncopied: usize) {
         let coverage = context.gauges(|| Coverage::new(flow.aliases()));
         coverage.uncopied.store(uncopied, Ordering::Relaxed);
-        coverage.expect_look(flow.interval(super::TOPICS).map(|pause| Instant::now() + pause));
+        coverage.expect_refresh(flow.interval(super::TOPICS).map(|pause| Instant::now() + pause));
     }
 
-    fn expect_look(&self, due: Option<Instant>) {
+    fn expect_refresh(&self, due: Option<Instant>) {
         *self.stalls_at.lock() = due.map(|due| due + STALL);
     }
 
@@ -262,35 +262,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_look_for_topics_that_is_long_overdue_is_a_stall() {
+    fn an_overdue_topic_refresh_is_a_stall() {
         let (coverage, due) = (Coverage::new(Default::default()), Instant::now());
-        coverage.expect_look(Some(due));
+        coverage.expect_refresh(Some(due));
         assert_eq!([due, due + STALL].map(|now| coverage.has_stalled(now)), [false, true]);
-        coverage.expect_look(Some(due + STALL));
+        coverage.expect_refresh(Some(due + STALL));
         assert!(!coverage.has_stalled(due + STALL));
-        coverage.expect_look(None);
+        coverage.expect_refresh(None);
         assert!(!coverage.has_stalled(due + 10 * STALL));
     }
 
     #[test]
-    fn a_task_that_begins_behind_is_as_stale_as_its_first_record_is_old() {
+    fn initial_staleness_is_the_age_of_the_first_record() {
         let now = Instant::now();
-        let mut lane = Lane::new("A.t".to_owned(), 0, now);
+        let mut lane = PartitionMetrics::new("A.t".to_owned(), 0, now);
         lane.advance(5, now);
-        lane.note_read(5, &Spread::of(600_000.0), now);
+        lane.note_read(5, &Stats::of(600_000.0), now);
         lane.note_end(10, now);
-        lane.note_read(6, &Spread::of(900_000.0), now);
+        lane.note_read(6, &Stats::of(900_000.0), now);
         assert_eq!((lane.lag(), lane.staleness_ms(now + Duration::from_secs(1))), (Some(5), 601_000.0));
         lane.advance(10, now);
         assert_eq!(lane.staleness_ms(now), 0.0);
     }
 
     #[test]
-    fn a_copy_is_as_fresh_as_the_last_end_that_it_has_reached() {
+    fn staleness_counts_from_the_last_end_offset_reached() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let mut lane = Lane::new("A.t".to_owned(), 0, start);
-        let state = |lane: &Lane| (lane.lag(), (lane.complete_at - start).as_secs(), (lane.moved_at - start).as_secs());
+        let mut lane = PartitionMetrics::new("A.t".to_owned(), 0, start);
+        let state = |lane: &PartitionMetrics| (lane.lag(), (lane.complete_at - start).as_secs(), (lane.moved_at - start).as_secs());
         lane.note_end(10, at(1));
         assert_eq!(state(&lane), (None, 0, 0));
         lane.advance(0, at(2));

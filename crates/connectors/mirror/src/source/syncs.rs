@@ -22,8 +22,8 @@ const MAX_DELAY: Duration = Duration::from_millis(500);
 /// Forces a sync after this many runs, regardless of `offset.lag.max`, to bound its size.
 const MAX_RUNS: usize = 1000;
 /// The timeout for fetching the offset-syncs topic's end offset at startup.
-const START_LIMIT: Duration = Duration::from_secs(5);
-const CLOSE_LIMIT: Duration = Duration::from_secs(2);
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long syncs are left out after the producer has rejected one.
 const BACKOFF: Duration = Duration::from_secs(10);
 
@@ -36,7 +36,7 @@ struct Partition {
     unsynced: i64,
 }
 
-pub(super) struct Syncs {
+pub(super) struct OffsetSyncWriter {
     producer: Producer,
     topic: String,
     target: RecordHeader,
@@ -51,8 +51,8 @@ pub(super) struct Syncs {
     failures: mpsc::Receiver<ClientError>,
 }
 
-impl Syncs {
-    pub(super) async fn connect(flow: &Flow, partitions: &[TopicPartition], context: &Context) -> Result<Syncs> {
+impl OffsetSyncWriter {
+    pub(super) async fn connect(flow: &Flow, partitions: &[TopicPartition], context: &Context) -> Result<OffsetSyncWriter> {
         let (side, topic) = flow.offset_syncs();
         let target = target_header(cluster_id(&flow.admin(Side::Target).await?));
         let start = start_header(end_of(&flow.admin(side).await?, &topic).await, SystemClock::new().now_ms());
@@ -61,7 +61,7 @@ impl Syncs {
         let partitions = partitions.iter().map(|it| Partition { key: sync_key(it), runs: Vec::new(), unsynced: 0 }).collect();
         let (max_lag, now) = (flow.config.integer("offset.lag.max").max(1), Instant::now());
         let (failure, failures) = mpsc::channel(1);
-        Ok(Syncs {
+        Ok(OffsetSyncWriter {
             producer,
             topic,
             target,
@@ -76,7 +76,7 @@ impl Syncs {
         })
     }
 
-    /// Records a copied record, and returns whether [`Syncs::send`] is due for its partition.
+    /// Records a copied record, and returns whether [`OffsetSyncWriter::send`] is due for its partition.
     pub(super) fn note(&mut self, index: usize, copy: Run) -> bool {
         let partition = &mut self.partitions[index];
         // Java translates no offset before the first sync.
@@ -130,7 +130,7 @@ impl Syncs {
 
     pub(super) async fn close(&mut self) {
         self.flush().await;
-        self.producer.close(CLOSE_LIMIT).await;
+        self.producer.close(CLOSE_TIMEOUT).await;
     }
 }
 
@@ -138,6 +138,6 @@ impl Syncs {
 async fn end_of(admin: &Admin, topic: &str) -> Option<i64> {
     let partition = TopicPartition::new(topic, 0);
     let latest = [(partition.clone(), OffsetSpec::Latest)].into();
-    let mut ends = timeout(START_LIMIT, admin.list_offsets(&latest, IsolationLevel::ReadUncommitted)).await.ok()?;
+    let mut ends = timeout(START_TIMEOUT, admin.list_offsets(&latest, IsolationLevel::ReadUncommitted)).await.ok()?;
     ends.remove(&partition)?.ok().map(|end| end.offset)
 }

@@ -14,7 +14,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use tracing::{info, warn};
 
-use super::configs::{Followed, Stray, own_value};
+use super::configs::{ConfigHistory, Stray, own_value};
 use super::progress::Coverage;
 use crate::flow::{Flow, Side, cluster_id};
 use crate::topics::{not_created, replicas};
@@ -23,7 +23,7 @@ use crate::topics::{not_created, replicas};
 pub(super) type PartitionCounts = BTreeMap<String, i32>;
 
 /// Keyed by source topic name.
-pub(super) type Memory = BTreeMap<String, Followed>;
+pub(super) type Histories = BTreeMap<String, ConfigHistory>;
 
 pub(super) struct Clusters<'a> {
     flow: &'a Flow,
@@ -83,7 +83,7 @@ impl<'a> Clusters<'a> {
 
     /// Creates what the target lacks, and returns the partitions that both have. A topic that
     /// cannot be created does not hold up the others.
-    pub(super) async fn prepare(&self, names: &[String], memory: &mut Memory, context: &Context) -> Result<PartitionCounts> {
+    pub(super) async fn prepare(&self, names: &[String], memory: &mut Histories, context: &Context) -> Result<PartitionCounts> {
         let flow = self.flow;
         let mut counts = self.partition_counts(Side::Source, names, context).await?;
         memory.retain(|name, _| counts.contains_key(name));
@@ -126,7 +126,7 @@ impl<'a> Clusters<'a> {
     }
 
     /// Creates remote topics, and returns the source topics that now have one.
-    async fn create(&self, names: &[String], counts: &PartitionCounts, memory: &mut Memory, context: &Context) -> BTreeSet<String> {
+    async fn create(&self, names: &[String], counts: &PartitionCounts, memory: &mut Histories, context: &Context) -> BTreeSet<String> {
         let (flow, key) = (self.flow, "replication.factor");
         let (mut topics, mut origins) = (Vec::new(), BTreeMap::new());
         for (resource, entries) in configs(&self.source, names.to_vec()).await {
@@ -164,7 +164,7 @@ impl<'a> Clusters<'a> {
     }
 
     /// Changes only the configs that differ.
-    pub(super) async fn sync_configs(&self, topics: &PartitionCounts, memory: &mut Memory, context: &Context) {
+    pub(super) async fn sync_configs(&self, topics: &PartitionCounts, memory: &mut Histories, context: &Context) {
         let flow = self.flow;
         let remote_names: Vec<_> = topics.keys().map(|name| flow.remote_topic(name)).collect();
         let (mut of_target, mut changes) = (configs(&self.target, remote_names).await, BTreeMap::new());
@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_does_not_validate_schemas() {
+    fn schema_validation_configs_are_not_mirrored() {
         let properties = [("source.cluster.alias".to_owned(), "A".to_owned())];
         let flow = Flow::new(&crate::keys::definition().parse(&properties.into()).unwrap(), &Properties::new()).unwrap();
         for name in ["confluent.value.schema.validation", "confluent.key.subject.name.strategy", "value.schema.validation.mode"] {

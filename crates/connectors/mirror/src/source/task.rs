@@ -23,12 +23,12 @@ use ottla_wire::internal::Collect;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::progress::Progress;
-use super::syncs::Syncs;
+use super::syncs::OffsetSyncWriter;
 use crate::extents::extents;
 use crate::flow::{Flow, Side};
 use crate::formats::json_map;
 use crate::runs::Run;
-use crate::window::Spread;
+use crate::window::Stats;
 
 pub(super) const ASSIGNED: &str = "task.assigned.partitions";
 const TOPIC_ID: &str = "topic_id";
@@ -36,9 +36,9 @@ const LONGEST_POLL: Duration = Duration::from_millis(500);
 /// The minimum interval between logging the same consumer error.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
 /// How often the metrics are updated with the positions of idle partitions.
-const POSITIONS_PAUSE: Duration = Duration::from_secs(1);
+const POSITIONS_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for checking at startup whether the remote topics already have records.
-const LOOK_LIMIT: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Partition {
     id: TopicPartition,
@@ -61,7 +61,7 @@ struct Span {
     upstream: i64,
     count: usize,
     value_bytes: usize,
-    timestamps: Spread,
+    timestamps: Stats,
 }
 
 pub(super) struct Task {
@@ -73,7 +73,7 @@ pub(super) struct Task {
     in_flight: VecDeque<Vec<Span>>,
     /// The partitions whose records the target rejects, and when to resume them.
     held: Vec<(usize, Instant)>,
-    syncs: Option<Syncs>,
+    syncs: Option<OffsetSyncWriter>,
     schema: SchemaRef,
     last_error: Option<(ConsumerError, Instant)>,
     progress: Arc<Progress>,
@@ -94,7 +94,7 @@ impl Task {
         let topics = consumer.cluster().topics(&names, AutoCreate::Never).await;
         let topics = topics.map_err(|error| flow.failure(Side::Source, "describe the topics", &error))?;
         let has_syncs = flow.config.boolean("emit.offset-syncs.enabled");
-        let syncs = if has_syncs { Some(Syncs::connect(&flow, &ids, &context).await?) } else { None };
+        let syncs = if has_syncs { Some(OffsetSyncWriter::connect(&flow, &ids, &context).await?) } else { None };
         let partition = |id: &TopicPartition| {
             let topic = topics.get(&id.topic).and_then(|topic| topic.as_ref().ok());
             let topic_id = topic.filter(|topic| !topic.id.is_zero()).map(|topic| topic.id.to_string());
@@ -121,7 +121,7 @@ impl Task {
         let from_start = task.seek_to_stored(offsets).await;
         let from_start = from_start.map_err(|error| task.flow.failure(Side::Source, "find where to begin", &error))?;
         if !from_start.is_empty() {
-            let _ = timeout(LOOK_LIMIT, warn_of_earlier_copies(&task.flow, &task.context, &from_start, offsets)).await;
+            let _ = timeout(LOOKUP_TIMEOUT, warn_of_earlier_copies(&task.flow, &task.context, &from_start, offsets)).await;
         }
         Ok(task)
     }
@@ -249,7 +249,7 @@ impl Task {
             }
             let partition = &mut self.partitions[index];
             let value_bytes = record.value.as_ref().map_or(0, Bytes::len);
-            let timestamps = if record.timestamp < 0 { Spread::default() } else { Spread::of(record.timestamp as f64) };
+            let timestamps = if record.timestamp < 0 { Stats::default() } else { Stats::of(record.timestamp as f64) };
             match spans.last_mut() {
                 Some(span) if span.index == index && partition.next == record.offset => {
                     span.count += 1;
@@ -300,7 +300,7 @@ impl Task {
     /// Advances `offsets` past the transaction markers and aborted records that the consumer
     /// skipped. They would otherwise count as lag, and as lost once retention deletes them.
     async fn note_positions(&mut self, offsets: &mut Offsets) -> Result<(), ConsumerError> {
-        self.positions_due = Instant::now() + POSITIONS_PAUSE;
+        self.positions_due = Instant::now() + POSITIONS_INTERVAL;
         let busy: BTreeSet<usize> = self.in_flight.iter().flatten().map(|span| span.index).collect_set();
         for index in 0..self.partitions.len() {
             let id = &self.partitions[index].id;

@@ -13,7 +13,7 @@ use ottla_connector_capture::{Adjustment, Events, Flavor, Patterns, Snapshot, So
 
 use super::config::{self, MODE, OVERSIZE};
 use super::fields::{self, EXCLUDES, Fields, RENAMES, Rule};
-use super::filter::{Filter, Misses, SNAPSHOT_LIST};
+use super::filter::{Filter, UnmatchedEntries, SNAPSHOT_LIST};
 use super::offset;
 use crate::copy::Copied;
 use crate::json::Formatter;
@@ -217,9 +217,9 @@ impl Envelopes {
 
     /// Records in the ledger the missing pre- and post-images that `capture.mode` requires.
     fn check_images(&self, op: &str, change: &Change, collection: &Collection, event: &Document) {
-        let missing = |kind, side, cure: String| {
+        let missing = |kind, side, suggested_fix: String| {
             let problem = format!("MongoDB has kept no image of a document, so an event's {side} is null");
-            self.losses.record(&Discrepancy::new(kind, &collection.name, problem, cure), Some(event));
+            self.losses.record(&Discrepancy::new(kind, &collection.name, problem, suggested_fix), Some(event));
         };
         if op != "c" && change.before.is_null() && config::has_pre_images(&self.config) {
             missing("missing-pre-image", "before", ENABLE_IMAGES.to_owned());
@@ -228,11 +228,11 @@ impl Envelopes {
             return;
         }
         if config::has_post_images(&self.config) {
-            let cure = Namespace::parse(&collection.name).map(|namespace| self.losses.read_again(&namespace)).unwrap_or_default();
-            missing("missing-post-image", "after", format!("{ENABLE_IMAGES}, and {cure}"));
+            let suggested_fix = Namespace::parse(&collection.name).map(|namespace| self.losses.read_again(&namespace)).unwrap_or_default();
+            missing("missing-post-image", "after", format!("{ENABLE_IMAGES}, and {suggested_fix}"));
         } else {
-            let cure = format!("{ENABLE_IMAGES}, and set capture.mode.full.update.type=post_image");
-            self.losses.gone_before_lookup(&collection.name, event, &cure);
+            let suggested_fix = format!("{ENABLE_IMAGES}, and set capture.mode.full.update.type=post_image");
+            self.losses.gone_before_lookup(&collection.name, event, &suggested_fix);
         }
     }
 
@@ -282,7 +282,7 @@ impl Format for Envelopes {
     }
 
     fn check_names(&mut self, collections: &[Namespace], views: &[Namespace]) -> Result<()> {
-        let misses = Misses::of(&self.config, collections, views)?;
+        let misses = UnmatchedEntries::of(&self.config, collections, views)?;
         misses.found.iter().for_each(|found| self.events.note(found));
         misses.warnings.iter().for_each(|warning| self.events.warn_once(warning));
         Ok(())
@@ -338,8 +338,8 @@ impl Format for Envelopes {
         let Some(collection) = self.collection(&namespace)? else { return Ok(()) };
         let Some(op) = op else {
             let problem = "a change of a document above cursor.oversize.skip.threshold was left out";
-            let cure = format!("set {OVERSIZE}=split, and {}", self.losses.read_again(&namespace));
-            self.losses.record(&Discrepancy::new("skipped-large-event", &namespace, problem, cure), Some(&event));
+            let suggested_fix = format!("set {OVERSIZE}=split, and {}", self.losses.read_again(&namespace));
+            self.losses.record(&Discrepancy::new("skipped-large-event", &namespace, problem, suggested_fix), Some(&event));
             return Ok(());
         };
         let id = id_of(event.get_document("documentKey").ok())?;

@@ -68,7 +68,7 @@ pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
 }
 
 /// How an update's path, such as `items.0.price`, relates to a rule's field.
-enum Reach<'a> {
+enum PathMatch<'a> {
     Apart,
     /// The path is an ancestor of the field. Holds the remaining segments.
     Above(&'a [String]),
@@ -86,21 +86,21 @@ impl Rule {
         Err(ConnectError::config(format!("{key} has {entry}, which lacks the database's name: write it as DATABASE.{entry}")))
     }
 
-    fn reach(&self, dotted: &str) -> Reach<'_> {
+    fn reach(&self, dotted: &str) -> PathMatch<'_> {
         let (mut nodes, mut rest): (Vec<&str>, _) = (dotted.split('.').collect(), &self.path[..]);
         for (place, node) in dotted.split('.').enumerate() {
             match rest {
                 [last] if last == node => {
-                    let Some(name) = &self.new_name else { return Reach::Changed(None) };
+                    let Some(name) = &self.new_name else { return PathMatch::Changed(None) };
                     nodes[place] = name;
-                    return Reach::Changed(Some(nodes.join(".")));
+                    return PathMatch::Changed(Some(nodes.join(".")));
                 }
                 [next, deeper @ ..] if next == node => rest = deeper,
                 _ if place > 0 && node.bytes().all(|byte| byte.is_ascii_digit()) => {}
-                _ => return Reach::Apart,
+                _ => return PathMatch::Apart,
             }
         }
-        Reach::Above(rest)
+        PathMatch::Above(rest)
     }
 
     fn apply_in(&self, document: &mut Document, path: &[String]) -> Result<()> {
@@ -127,9 +127,9 @@ impl Rule {
         let (mut kept, mut renamed) = (Document::new(), Vec::new());
         for (dotted, mut value) in updated {
             match self.reach(&dotted) {
-                Reach::Apart => {}
-                Reach::Above(rest) => self.apply_below(&mut value, rest)?,
-                Reach::Changed(name) => {
+                PathMatch::Apart => {}
+                PathMatch::Above(rest) => self.apply_below(&mut value, rest)?,
+                PathMatch::Changed(name) => {
                     self.check_database()?;
                     renamed.extend(name.map(|name| (name, value)));
                     continue;
@@ -178,7 +178,7 @@ impl Fields {
     /// Returns the path under which a removed field or a truncated array is reported, if it is.
     pub(super) fn path(&self, dotted: &str) -> Option<String> {
         self.0.iter().filter(|rule| !rule.lacks_database).try_fold(dotted.to_owned(), |dotted, rule| match rule.reach(&dotted) {
-            Reach::Changed(name) => name,
+            PathMatch::Changed(name) => name,
             _ => Some(dotted),
         })
     }
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_without_its_database_lets_no_value_through() {
+    fn an_exclude_without_a_database_name_never_leaks_the_field() {
         let fields = |list, database| Fields::of(&rules(list, false).unwrap(), &Namespace::new(database, "users")).unwrap();
         let lacking = fields("users.cards.pin", "shop");
         assert!(lacking.document(doc! {"cards": [{"pin": 1}]}).unwrap_err().to_string().contains("DATABASE.users.cards.pin"));

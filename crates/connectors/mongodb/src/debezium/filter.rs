@@ -106,15 +106,15 @@ fn is_temporary(collection: &str) -> bool {
 
 /// The list entries that probably do not match what the user intended.
 #[derive(Default)]
-pub(super) struct Misses {
+pub(super) struct UnmatchedEntries {
     pub(super) found: Vec<Discrepancy>,
     /// Entries that match nothing yet, but may match a future collection.
     pub(super) warnings: Vec<String>,
 }
 
-impl Misses {
-    pub(super) fn of(config: &Config, collections: &[Namespace], views: &[Namespace]) -> Result<Misses> {
-        let mut misses = Misses::default();
+impl UnmatchedEntries {
+    pub(super) fn of(config: &Config, collections: &[Namespace], views: &[Namespace]) -> Result<UnmatchedEntries> {
+        let mut misses = UnmatchedEntries::default();
         for key in COLLECTION_LISTS {
             for name in Names::of(config, key)?.0 {
                 let has_view = key == INCLUDES && misses.add_views(&name, views)?;
@@ -126,8 +126,8 @@ impl Misses {
                     let problem = format!("{key} has {written}, which lacks the database's name and so matches no collection");
                     let repair =
                         if key.contains("exclude") { "delete what its topic has got" } else { "run ottla connect snapshot for it" };
-                    let cure = format!("write it as {}.{written}, and {repair}", meant.database);
-                    misses.found.push(Discrepancy::new("unmatched-name", meant, problem, cure));
+                    let suggested_fix = format!("write it as {}.{written}, and {repair}", meant.database);
+                    misses.found.push(Discrepancy::new("unmatched-name", meant, problem, suggested_fix));
                 } else if key == INCLUDES {
                     misses.warnings.push(format!("{key} has {written}, which matches no collection of the captured databases yet"));
                 }
@@ -142,8 +142,8 @@ impl Misses {
         for view in views {
             if name.matches(&view.to_string())? && !name.matches(&format!("{view}x"))? {
                 let problem = "it is a view, which has no change events, so none of its documents arrive";
-                let cure = format!("name the collection on which it rests in {INCLUDES} instead, and run ottla connect snapshot for that");
-                self.found.push(Discrepancy::new("view", view, problem, cure));
+                let suggested_fix = format!("name the collection on which it rests in {INCLUDES} instead, and run ottla connect snapshot for that");
+                self.found.push(Discrepancy::new("view", view, problem, suggested_fix));
             }
         }
         Ok(self.found.len() > start)
@@ -207,14 +207,14 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_chooses_nothing_is_refused_or_told() {
+    fn an_entry_that_matches_nothing_is_rejected_or_reported() {
         for key in COLLECTION_LISTS {
             assert!(Names::of(&config(&[(key, "shop.a, (users|orders)")]), key).is_err(), "{key}");
         }
         let misses = |key, list| {
             let (collections, views) =
                 ([Namespace::new("shop", "users"), Namespace::new("shop", "fs.files")], [Namespace::new("shop", "open")]);
-            let Misses { found, warnings } = Misses::of(&config(&[(key, list)]), &collections, &views).unwrap();
+            let UnmatchedEntries { found, warnings } = UnmatchedEntries::of(&config(&[(key, list)]), &collections, &views).unwrap();
             (found.iter().map(|it| format!("{} {}", it.table, it.kind)).collect::<Vec<_>>().join(", "), warnings.len())
         };
         assert_eq!(misses(INCLUDES, r"shop\..*, shop.users"), (String::new(), 0));
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn an_excluded_collection_does_not_flow_under_another_name() {
+    fn an_excluded_collection_is_not_captured_under_another_name() {
         let filter = Filter::new(&config(&[("filters.match.mode", "literal"), ("collection.exclude.list", "shop.keys")])).unwrap();
         let includes = |name: &str| filter.includes(&Namespace::new("shop", name)).unwrap();
         for name in ["Keys", "tmp.agg_out.d579fb9a", "tmpA1b2C.renameCollection", "tmpA1b2C.convertToCapped.keys"] {

@@ -120,8 +120,8 @@ fn request(config: &Config) -> Result<Request> {
         options,
         pipeline: pipeline(config)?,
         joins_fragments: true,
-        cure_for_lost_history: "set snapshot.mode=when_needed for a new snapshot",
-        cure_for_large_event: "set cursor.oversize.handling.mode=split",
+        lost_history_advice: "set snapshot.mode=when_needed for a new snapshot",
+        large_event_advice: "set cursor.oversize.handling.mode=split",
     })
 }
 

@@ -11,7 +11,7 @@ use ottla_connect_api::ConfigType::{Boolean, String as Text};
 use ottla_connect_api::internal::{Discrepancy, is_envelope};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Data, Header, Origin, Properties, Record, Result};
 use ottla_connect_api::{Schema, Struct, Transformation, Type, Value};
-use ottla_connector_capture::{Adjustment, Deletes, EXTRACT_KEYS, RecentSchemas, Reference};
+use ottla_connector_capture::{Adjustment, DeleteMode, EXTRACT_KEYS, RecentSchemas, Reference};
 use ottla_connector_datum::WHOLE_DOCUMENT;
 
 use super::structs::Structs;
@@ -38,7 +38,7 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 pub(super) struct ExtractNewDocumentState {
-    deletes: Deletes,
+    deletes: DeleteMode,
     keeps_tombstones: bool,
     adds_id: bool,
     structs: Structs,
@@ -54,7 +54,7 @@ pub(super) struct ExtractNewDocumentState {
 
 impl ExtractNewDocumentState {
     pub(super) fn new(config: &Config) -> Result<ExtractNewDocumentState> {
-        let (deletes, keeps_tombstones) = Deletes::of(config);
+        let (deletes, keeps_tombstones) = DeleteMode::of(config);
         let delimiter = config.string(DELIMITER).to_owned();
         let properties = Properties::from([("delimiter".to_owned(), delimiter.clone())]);
         let flatten = || delegate(&ottla_connect_transforms::plugins(), "org.apache.kafka.connect.transforms.Flatten$Value", &properties);
@@ -78,12 +78,12 @@ impl ExtractNewDocumentState {
     /// Returns the document that the record gets, or `None` for a null value.
     fn state(&mut self, event: &Value, is_delete: bool, id: &Bson, table: &str) -> Result<Option<Document>> {
         let mut state = match document(event.get(if is_delete { "before" } else { "after" }))? {
-            _ if is_delete && self.deletes != Deletes::Rewrite => return Ok(None),
+            _ if is_delete && self.deletes != DeleteMode::Rewrite => return Ok(None),
             Some(whole) => whole,
             None if is_delete => Document::new(),
             None => self.partial(event, id, table)?,
         };
-        if self.deletes == Deletes::Rewrite {
+        if self.deletes == DeleteMode::Rewrite {
             state.insert("__deleted", is_delete);
             if self.adds_id {
                 state.entry("_id").or_insert_with(|| id.clone());
@@ -95,8 +95,8 @@ impl ExtractNewDocumentState {
     /// Returns the fields that an update has set, for an event that lacks the whole document.
     fn partial(&mut self, event: &Value, id: &Bson, table: &str) -> Result<Document> {
         let problem = "an update's event lacks the document, so ExtractNewDocumentState has passed on only the fields that it sets";
-        let cure = "set capture.mode=change_streams_update_full, and see the source's ledger for documents that were missing";
-        self.discrepancies.push(Discrepancy::new("partial-document", table, problem, cure));
+        let suggested_fix = "set capture.mode=change_streams_update_full, and see the source's ledger for documents that were missing";
+        self.discrepancies.push(Discrepancy::new("partial-document", table, problem, suggested_fix));
         let mut updated = document(event.get("updateDescription").and_then(|it| it.get("updatedFields")))?.unwrap_or_default();
         updated.entry("_id").or_insert_with(|| id.clone());
         Ok(match &self.flatten {
@@ -117,8 +117,8 @@ impl ExtractNewDocumentState {
             Some(first) if *first == is_object_id => {}
             Some(_) => {
                 let problem = "some ids are ObjectIds and others are strings of the same form, so two documents may share a key and a row";
-                let cure = "give all ids one type, or read the events without the transform";
-                self.discrepancies.push(Discrepancy::new("ambiguous-id", table, problem, cure));
+                let suggested_fix = "give all ids one type, or read the events without the transform";
+                self.discrepancies.push(Discrepancy::new("ambiguous-id", table, problem, suggested_fix));
             }
         }
     }
@@ -179,7 +179,7 @@ impl Transformation for ExtractNewDocumentState {
             return Ok(self.keeps_tombstones.then_some(record));
         };
         let is_delete = event.get("op").and_then(Value::as_str) == Some("d");
-        if is_delete && self.deletes == Deletes::Drop {
+        if is_delete && self.deletes == DeleteMode::Drop {
             return Ok(None);
         }
         for found in self.headers.iter().filter_map(|reference| reference.find(envelope.schema())) {

@@ -49,7 +49,7 @@ fn documents_that_all_differ_do_not_exhaust_the_memory() {
 }
 
 #[test]
-fn what_a_struct_lacks_goes_into_the_ledger() {
+fn lossy_conversions_are_recorded_in_the_ledger() {
     let mut extract = transform(EXTRACT, &[]);
     extract.apply(event("c", Some(r#"{"_id": {"$oid": "5f15aab12435743f9bd126a4"}, "t": {"$date": 1}, "n": NaN}"#)), None).unwrap();
     assert_eq!(extract.take_discrepancies(), []);
@@ -60,7 +60,7 @@ fn what_a_struct_lacks_goes_into_the_ledger() {
 }
 
 #[test]
-fn an_object_id_and_its_digits_as_a_string_go_into_the_ledger() {
+fn mixed_object_ids_and_hex_strings_are_recorded_in_the_ledger() {
     let (object_id, digits) = (r#"{"$oid": "5f15aab12435743f9bd126a4"}"#, r#""5f15aab12435743f9bd126a4""#);
     let kinds = |ids: &[&str]| {
         let mut extract = transform(EXTRACT, &[]);
@@ -84,7 +84,7 @@ fn only_a_whole_document_is_marked_as_one() {
 }
 
 #[test]
-fn a_delete_follows_its_mode() {
+fn deletes_follow_the_delete_handling_mode() {
     let apply = |mode, record| {
         let keys = [("delete.tombstone.handling.mode", mode), ("delete.tombstone.handling.mode.rewrite-with-id", "true")];
         transform(EXTRACT, &keys).apply(record, None).unwrap()
@@ -111,7 +111,7 @@ fn an_outbox_document_becomes_a_message() {
 }
 
 #[test]
-fn a_double_is_a_timestamp_unless_it_counts_seconds() {
+fn double_timestamps_must_be_milliseconds() {
     let route = |time: &str| {
         let after = format!(r#"{{"_id": 7, "aggregatetype": "order", "aggregateid": "k", "at": {time}, "payload": "p"}}"#);
         transform("outbox.MongoEventRouter", &[("collection.field.event.timestamp", "at")]).apply(event("c", Some(&after)), None)

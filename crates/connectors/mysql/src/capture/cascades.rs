@@ -11,7 +11,7 @@ use ottla_connector_capture::{Events, TableId};
 
 use super::binlog::{Decoded, Images, Operation, TableMap, checks_foreign_keys, operation, row_bytes};
 use super::catalog::Catalog;
-use super::definition::{ForeignKey, Reaction, has_name, same_name};
+use super::definition::{ForeignKey, FkAction, has_name, same_name};
 
 /// A foreign key with a cascading action.
 pub(super) struct Link {
@@ -21,7 +21,7 @@ pub(super) struct Link {
     /// The columns of the child's own key.
     child_key: Vec<String>,
     /// The indexes of the referenced columns in the parent's rows, if known.
-    parent_places: Option<Vec<usize>>,
+    parent_indexes: Option<Vec<usize>>,
 }
 
 /// A delete of parent rows, or an update of the columns that a foreign key references.
@@ -38,7 +38,7 @@ impl PartialEq for Cascade {
 }
 
 impl Cascade {
-    fn reaction(&self) -> Reaction {
+    fn reaction(&self) -> FkAction {
         if self.is_delete { self.link.key.on_delete } else { self.link.key.on_update }
     }
 }
@@ -54,7 +54,7 @@ impl Cascades {
         captures: impl Fn(&TableId) -> Result<bool>,
         counts: impl Fn(&ForeignKey) -> bool,
     ) -> Result<Cascades> {
-        let reacts = |key: &&ForeignKey| counts(key) && (key.on_delete, key.on_update) != (Reaction::Nothing, Reaction::Nothing);
+        let reacts = |key: &&ForeignKey| counts(key) && (key.on_delete, key.on_update) != (FkAction::Nothing, FkAction::Nothing);
         let mut captured = BTreeSet::new();
         for (id, known) in catalog.tables() {
             if known.as_ref().is_ok_and(|table| table.foreign_keys.iter().any(|key| reacts(&key))) && captures(id)? {
@@ -74,7 +74,7 @@ impl Cascades {
                     is_captured: captured.contains(&child),
                     key: key.clone(),
                     child_key: table.key().into_iter().map(|place| table.columns[place].name.clone()).collect(),
-                    parent_places: parent.and_then(|parent| key.parent_columns.iter().map(|name| parent.place_of(name)).collect()),
+                    parent_indexes: parent.and_then(|parent| key.parent_columns.iter().map(|name| parent.column_index(name)).collect()),
                 };
                 cascades.0.entry(key.parent.clone()).or_default().push(Arc::new(link));
             }
@@ -92,11 +92,11 @@ impl Cascades {
 
     fn of(&self, parent: &TableId, is_delete: bool) -> impl Iterator<Item = Cascade> {
         let cascades = self.0.get(parent).into_iter().flatten().map(move |link| Cascade { link: link.clone(), is_delete });
-        cascades.filter(|cascade| cascade.reaction() != Reaction::Nothing)
+        cascades.filter(|cascade| cascade.reaction() != FkAction::Nothing)
     }
 
     /// Returns the cascades triggered by a row event of `parent`.
-    pub(super) fn set_off(&self, parent: &TableId, map: &TableMap, event_type: u8, event: &[u8]) -> Vec<Cascade> {
+    pub(super) fn triggered_by(&self, parent: &TableId, map: &TableMap, event_type: u8, event: &[u8]) -> Vec<Cascade> {
         let is_delete = match operation(event_type) {
             Some(operation @ (Operation::Update | Operation::Delete)) if checks_foreign_keys(event) => operation == Operation::Delete,
             _ => return Vec::new(),
@@ -109,7 +109,7 @@ impl Cascades {
             cascades.retain(|Cascade { link, .. }| {
                 let named = |name: &String| map.columns.iter().position(|column| same_name(&column.name, name));
                 let by_name: Option<Vec<_>> = link.key.parent_columns.iter().map(named).collect();
-                let places = by_name.as_ref().filter(|places| !places.is_empty()).or(link.parent_places.as_ref());
+                let places = by_name.as_ref().filter(|places| !places.is_empty()).or(link.parent_indexes.as_ref());
                 places.is_none_or(|places| places.iter().any(|place| changed.get(*place) != Some(&false)))
             });
         }
@@ -125,7 +125,7 @@ impl Cascades {
             if !has_rows(child) {
                 continue;
             }
-            let deletes = cascade.is_delete && cascade.reaction() == Reaction::Cascade;
+            let deletes = cascade.is_delete && cascade.reaction() == FkAction::Cascade;
             for next in self.of(child, deletes) {
                 let referred = &next.link.key.parent_columns;
                 let is_reached = deletes || referred.is_empty() || referred.iter().any(|name| has_name(&key.columns, name));
@@ -137,15 +137,15 @@ impl Cascades {
                 continue;
             }
             let problem = |what: &str| format!("its foreign key to {} may have {what}, which the binlog does not show", key.parent);
-            let cure = |repair: String| format!("{repair}; to prevent it, let the application change such rows itself");
+            let suggested_fix = |repair: String| format!("{repair}; to prevent it, let the application change such rows itself");
             if deletes || key.columns.iter().any(|name| has_name(child_key, name)) {
                 let what = if deletes { "deleted rows" } else { "changed the keys of rows" };
-                found.push(Discrepancy::new("cascaded-rows", child, problem(what), cure(events.refill(child))));
+                found.push(Discrepancy::new("cascaded-rows", child, problem(what), suggested_fix(events.refill_advice(child))));
                 continue;
             }
             for name in &key.columns {
                 if events.includes_column(child, name)? {
-                    let discrepancy = Discrepancy::new("cascaded-values", child, problem("changed values"), cure(events.read_again(child)));
+                    let discrepancy = Discrepancy::new("cascaded-values", child, problem("changed values"), suggested_fix(events.read_again(child)));
                     found.push(discrepancy.in_column(name));
                 }
             }

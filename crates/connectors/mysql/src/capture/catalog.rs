@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ottla_connector_capture::TableId;
 
-use super::ddl::{Body, Changes, NewColumn, Outcome, Parsed, Place, Statement, Trade};
+use super::ddl::{Body, Changes, NewColumn, CreateOutcome, Parsed, Place, Statement, PartitionMove};
 use super::definition::{ColumnDefinition, ForeignKey, Kind, PRIMARY, TableDefinition, has_name, same_encoding, same_name};
 
 const ABSENT: &str = "the schema history does not have it";
@@ -17,18 +17,18 @@ const ABSENT: &str = "the schema history does not have it";
 pub(super) const MISREAD: &str = "the schema history has only a CREATE TABLE IF NOT EXISTS that found it there";
 
 /// A definition, or why it is unknown.
-pub(super) type Known = Parsed<Arc<TableDefinition>>;
+pub(super) type MaybeDefinition = Parsed<Arc<TableDefinition>>;
 
 #[derive(Default)]
 pub(super) struct Catalog {
     server_charset: Option<String>,
     /// The default character set of each database.
     databases: BTreeMap<String, Option<String>>,
-    tables: BTreeMap<TableId, Known>,
+    tables: BTreeMap<TableId, MaybeDefinition>,
 }
 
 impl Catalog {
-    pub(super) fn table(&self, id: &TableId) -> Known {
+    pub(super) fn table(&self, id: &TableId) -> MaybeDefinition {
         self.tables.get(id).cloned().unwrap_or_else(|| Err(ABSENT.to_owned()))
     }
 
@@ -36,7 +36,7 @@ impl Catalog {
         self.tables.contains_key(id)
     }
 
-    pub(super) fn tables(&self) -> impl Iterator<Item = (&TableId, &Known)> {
+    pub(super) fn tables(&self) -> impl Iterator<Item = (&TableId, &MaybeDefinition)> {
         self.tables.iter()
     }
 
@@ -54,8 +54,8 @@ impl Catalog {
         let or_server = |charset: &Option<String>| charset.clone().filter(|it| it != "default").or(server_charset);
         match statement {
             Statement::SetCharset(charset) => self.server_charset = Some(charset.clone()),
-            Statement::CreateDatabase { name, condition: Some(Outcome::Doubtful), .. } => self.has_seen_database(name),
-            Statement::CreateDatabase { name, condition: Some(Outcome::Untold), .. } if self.has_database(name) => {}
+            Statement::CreateDatabase { name, condition: Some(CreateOutcome::Uncertain), .. } => self.has_seen_database(name),
+            Statement::CreateDatabase { name, condition: Some(CreateOutcome::Untold), .. } if self.has_database(name) => {}
             Statement::CreateDatabase { name, charset, replaces, .. } => {
                 if *replaces {
                     self.tables.retain(|id, _| id.namespace != *name);
@@ -77,9 +77,9 @@ impl Catalog {
             Statement::AlterTable { table, changes, new_name, partner, .. } => {
                 let known = self.table(table).and_then(|old| self.changed(table, &old, changes)).map(|(new, _)| Arc::new(new));
                 match partner {
-                    Some((Trade::Made, partner)) => self.insert(partner, known.clone()),
-                    Some((Trade::Absorbed, partner)) => drop(self.tables.remove(partner)),
-                    Some((Trade::Exchanged, partner)) => self.insert(partner, self.table(partner)),
+                    Some((PartitionMove::Made, partner)) => self.insert(partner, known.clone()),
+                    Some((PartitionMove::Absorbed, partner)) => drop(self.tables.remove(partner)),
+                    Some((PartitionMove::Exchanged, partner)) => self.insert(partner, self.table(partner)),
                     None => {}
                 }
                 self.insert(table, known);
@@ -102,18 +102,18 @@ impl Catalog {
         }
     }
 
-    fn insert(&mut self, id: &TableId, known: Known) {
+    fn insert(&mut self, id: &TableId, known: MaybeDefinition) {
         self.has_seen_database(&id.namespace);
         self.tables.insert(id.clone(), known);
     }
 
     /// Returns a table's definition after a CREATE, which may have been a no-op.
-    fn created(&self, id: &TableId, body: &Body, condition: Option<Outcome>) -> Known {
+    fn created(&self, id: &TableId, body: &Body, condition: Option<CreateOutcome>) -> MaybeDefinition {
         match (condition, self.tables.get(id)) {
-            (Some(Outcome::Untold), Some(Err(reason))) if reason == ABSENT => return Err(MISREAD.to_owned()),
-            (Some(Outcome::Untold | Outcome::Doubtful), Some(known)) => return known.clone(),
-            (Some(Outcome::Doubtful), None) => return Err("its CREATE TABLE IF NOT EXISTS may have found it there".to_owned()),
-            (Some(Outcome::Made), Some(Ok(_))) => return Err("a statement makes it, and none has dropped it".to_owned()),
+            (Some(CreateOutcome::Untold), Some(Err(reason))) if reason == ABSENT => return Err(MISREAD.to_owned()),
+            (Some(CreateOutcome::Untold | CreateOutcome::Uncertain), Some(known)) => return known.clone(),
+            (Some(CreateOutcome::Uncertain), None) => return Err("its CREATE TABLE IF NOT EXISTS may have found it there".to_owned()),
+            (Some(CreateOutcome::Made), Some(Ok(_))) => return Err("a statement makes it, and none has dropped it".to_owned()),
             _ => {}
         }
         let empty = TableDefinition { charset: self.database_charset(&id.namespace).map(str::to_owned), ..TableDefinition::default() };
@@ -179,7 +179,7 @@ impl Catalog {
         let new_names = change_columns(old, changes, &mut table)?;
         // MySQL keeps its generated invisible primary key first, regardless of FIRST. A definition
         // cannot distinguish it from a user's column of the same name.
-        let row_id = |table: &TableDefinition| table.place_of("my_row_id");
+        let row_id = |table: &TableDefinition| table.column_index("my_row_id");
         if row_id(old) == Some(0) && row_id(&table) > Some(0) {
             return Err("a statement puts a column before my_row_id, which the server may keep first".to_owned());
         }
@@ -215,12 +215,12 @@ fn remember_columns(old: &TableDefinition, table: &mut TableDefinition) {
         return;
     }
     let is_added = |column: &&ColumnDefinition| {
-        old.place_of(&column.name)
+        old.column_index(&column.name)
             .is_none_or(|place| has_name(&old.added_columns, &column.name) && old.columns[place].default == column.default)
     };
     table.added_columns = table.columns.iter().filter(is_added).map(|column| column.name.clone()).collect();
     let names = old.former_columns.iter().chain(old.columns.iter().map(|column| &column.name));
-    table.former_columns = names.filter(|name| table.place_of(name).is_none()).cloned().collect();
+    table.former_columns = names.filter(|name| table.column_index(name).is_none()).cloned().collect();
 }
 
 /// Returns the prefix of server-generated foreign key names.
@@ -230,7 +230,7 @@ fn key_prefix(table: &TableId) -> String {
 
 fn change_foreign_keys(id: &TableId, old: &TableDefinition, changes: &Changes, new_names: &[Option<String>], table: &mut TableDefinition) {
     for key in old.foreign_keys.iter().filter(|key| !has_name(&changes.dropped_foreign_keys, &key.name)) {
-        let columns = key.columns.iter().map(|name| new_names[old.place_of(name)?].clone()).collect::<Option<_>>();
+        let columns = key.columns.iter().map(|name| new_names[old.column_index(name)?].clone()).collect::<Option<_>>();
         table.foreign_keys.extend(columns.map(|columns| ForeignKey { columns, ..key.clone() }));
     }
     let prefix = key_prefix(id);
@@ -249,7 +249,7 @@ fn change_foreign_keys(id: &TableId, old: &TableDefinition, changes: &Changes, n
 /// names a new one. Returns the new name of each old column that remains.
 fn change_columns(old: &TableDefinition, changes: &Changes, table: &mut TableDefinition) -> Parsed<Vec<Option<String>>> {
     let missing = |name: &str| format!("a statement names the column {name}, which the schema history lacks");
-    if let Some((name, _)) = changes.dropped.iter().find(|(name, is_conditional)| !is_conditional && old.place_of(name).is_none()) {
+    if let Some((name, _)) = changes.dropped.iter().find(|(name, is_conditional)| !is_conditional && old.column_index(name).is_none()) {
         return Err(missing(name));
     }
     let replaces = |new: &NewColumn, name: &str| new.old.as_ref().is_some_and(|old| same_name(old, name));
@@ -269,15 +269,15 @@ fn change_columns(old: &TableDefinition, changes: &Changes, table: &mut TableDef
     for new in &changes.columns {
         let name = &new.column.name;
         let place = match &new.old {
-            None if new.is_conditional && (old.place_of(name).is_some() || table.place_of(name).is_some()) => continue,
-            None if table.place_of(name).is_some() => return Err(format!("a statement adds the column {name}, which is there already")),
+            None if new.is_conditional && (old.column_index(name).is_some() || table.column_index(name).is_some()) => continue,
+            None if table.column_index(name).is_some() => return Err(format!("a statement adds the column {name}, which is there already")),
             None => table.columns.len(),
-            Some(former) if new.is_conditional && old.place_of(former).is_none() => continue,
+            Some(former) if new.is_conditional && old.column_index(former).is_none() => continue,
             // MariaDB can change a column added by the same statement, and then re-adds it.
             Some(former) => {
                 let is_first = changes.columns.iter().find(|it| replaces(it, former)).is_some_and(|it| std::ptr::eq(it, new));
-                let is_old = is_first && old.place_of(former).is_some_and(|place| new_names[place].is_some());
-                let place = table.place_of(name).filter(|_| is_old || same_name(former, name)).ok_or_else(|| missing(former))?;
+                let is_old = is_first && old.column_index(former).is_some_and(|place| new_names[place].is_some());
+                let place = table.column_index(name).filter(|_| is_old || same_name(former, name)).ok_or_else(|| missing(former))?;
                 table.columns.remove(place);
                 if is_old { place } else { table.columns.len() }
             }
@@ -285,12 +285,12 @@ fn change_columns(old: &TableDefinition, changes: &Changes, table: &mut TableDef
         let place = match &new.place {
             Place::Unchanged => place,
             Place::First => 0,
-            Place::After(other) => table.place_of(other).ok_or_else(|| missing(other))? + 1,
+            Place::After(other) => table.column_index(other).ok_or_else(|| missing(other))? + 1,
         };
         table.columns.insert(place, ColumnDefinition { default_zone: changes.zone, ..new.column.clone() });
     }
     for (name, default) in &changes.defaults {
-        if let Some(place) = table.place_of(name) {
+        if let Some(place) = table.column_index(name) {
             (table.columns[place].default, table.columns[place].default_zone) = (default.clone(), changes.zone);
         }
     }
@@ -305,8 +305,8 @@ fn change_indexes(old: &TableDefinition, changes: &Changes, new_names: &[Option<
         }
         // An index stays with a column that is dropped and added again. It does not pass to an old
         // column that takes the name.
-        let is_added = |name: &String| table.place_of(name).is_some() && !new_names.iter().flatten().any(|kept| same_name(kept, name));
-        let new_name = |name: &String| new_names[old.place_of(name)?].clone().or_else(|| is_added(name).then(|| name.clone()));
+        let is_added = |name: &String| table.column_index(name).is_some() && !new_names.iter().flatten().any(|kept| same_name(kept, name));
+        let new_name = |name: &String| new_names[old.column_index(name)?].clone().or_else(|| is_added(name).then(|| name.clone()));
         index.columns = index.columns.iter().filter_map(new_name).collect();
         if !index.columns.is_empty() {
             table.indexes.push(index);
@@ -318,7 +318,7 @@ fn change_indexes(old: &TableDefinition, changes: &Changes, new_names: &[Option<
             table.indexes.retain(|other| other.is_unique || !same_name(&other.name, &index.name));
         }
         let is_taken = |name: &str| table.indexes.iter().any(|index| same_name(&index.name, name));
-        if index.is_unique && index.columns.iter().any(|column| table.place_of(column).is_none()) {
+        if index.is_unique && index.columns.iter().any(|column| table.column_index(column).is_none()) {
             return Err("an index has a column that the schema history lacks".to_owned());
         }
         if index.name.is_empty() {

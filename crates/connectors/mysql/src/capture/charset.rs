@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_becomes_the_character_that_the_server_makes_of_it() {
+    fn decoding_matches_the_server() {
         let decoded = |name, bytes: &[u8]| Charset::named(name).unwrap().decode(bytes);
         // The second character ends with the byte with which the wave dash begins.
         assert_eq!(decoded("sjis", b"\xb1\x82\x81\x60\x81\x60a"), "ｱａ`\u{301c}a");

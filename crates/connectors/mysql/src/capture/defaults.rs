@@ -67,10 +67,10 @@ fn of_text(column: &ColumnDefinition, text: &str) -> Option<Cell<'static>> {
         Kind::DateTime | Kind::Timestamp => Cell::Moment(moment(trimmed, digits)?),
         Kind::Time => Cell::Micros(trimmed.strip_prefix('-').map_or_else(|| time(trimmed, digits), |rest| Some(-time(rest, digits)?))?),
         Kind::Bit | Kind::Binary | Kind::VarBinary | Kind::Blob => Cell::Bytes(text.as_bytes().to_vec().into()),
-        Kind::Enum => Cell::Integer(place_of_label(column, text)? as i64 + 1),
+        Kind::Enum => Cell::Integer(label_index(column, text)? as i64 + 1),
         Kind::Set if text.is_empty() => Cell::Integer(0),
         Kind::Set => {
-            let bit = |label| 1_i64.checked_shl(place_of_label(column, label)? as u32);
+            let bit = |label| 1_i64.checked_shl(label_index(column, label)? as u32);
             Cell::Integer(text.split(',').try_fold(0, |bits, label| Some(bits | bit(label)?))?)
         }
         Kind::Uuid => Cell::Bytes(u128::from_str_radix(&text.replace('-', ""), 16).ok()?.to_be_bytes().to_vec().into()),
@@ -83,7 +83,7 @@ fn of_text(column: &ColumnDefinition, text: &str) -> Option<Cell<'static>> {
 }
 
 /// Falls back to ignoring case, since the server has already accepted the default.
-fn place_of_label(column: &ColumnDefinition, text: &str) -> Option<usize> {
+fn label_index(column: &ColumnDefinition, text: &str) -> Option<usize> {
     let (text, labels) = (text.trim_end_matches(' '), &column.labels);
     let lower = text.to_lowercase();
     labels.iter().position(|label| label == text).or_else(|| labels.iter().position(|label| label.to_lowercase() == lower))

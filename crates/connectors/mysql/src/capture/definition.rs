@@ -158,7 +158,7 @@ pub(super) const PRIMARY: &str = "PRIMARY";
 
 /// A foreign key's ON DELETE or ON UPDATE action.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Reaction {
+pub(super) enum FkAction {
     #[default]
     Nothing,
     Cascade,
@@ -173,8 +173,8 @@ pub(super) struct ForeignKey {
     pub(super) parent: TableId,
     /// Empty if the statement does not list the referenced columns.
     pub(super) parent_columns: Vec<String>,
-    pub(super) on_delete: Reaction,
-    pub(super) on_update: Reaction,
+    pub(super) on_delete: FkAction,
+    pub(super) on_update: FkAction,
     /// MySQL 8 parses an inline REFERENCES clause, but creates no foreign key.
     pub(super) may_be_ignored: bool,
 }
@@ -197,7 +197,7 @@ pub(super) struct TableDefinition {
 }
 
 impl TableDefinition {
-    pub(super) fn place_of(&self, column: &str) -> Option<usize> {
+    pub(super) fn column_index(&self, column: &str) -> Option<usize> {
         self.columns.iter().position(|it| same_name(&it.name, column))
     }
 
@@ -205,7 +205,7 @@ impl TableDefinition {
     pub(super) fn key(&self) -> Vec<usize> {
         let places = |index: &Index| {
             let is_required = |place: &usize| index.name == PRIMARY || !self.columns[*place].is_optional;
-            index.columns.iter().map(|column| self.place_of(column).filter(is_required)).collect()
+            index.columns.iter().map(|column| self.column_index(column).filter(is_required)).collect()
         };
         self.indexes.iter().filter(|index| index.is_unique).find_map(places).unwrap_or_default()
     }

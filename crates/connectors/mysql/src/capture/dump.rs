@@ -14,7 +14,7 @@ use super::cascades::Cascades;
 use super::config::Settings;
 use super::ddl::Statement;
 use super::offset::{FIRST_POSITION, Offset, file_number};
-use super::server::{Facts, Server};
+use super::server::{ServerInfo, Server};
 use super::transactions::{Action, Step, Transactions};
 use crate::connection::{classify, code, within};
 
@@ -24,14 +24,14 @@ const CANNOT_SEND_BINLOG: u16 = 1236;
 const SAME_ID: u16 = 4052;
 
 #[derive(Clone)]
-pub(super) struct Start {
+pub(super) struct StartPosition {
     pub(super) offset: Offset,
     /// Whether to locate the position by GTIDs. The file may then be another server's.
     pub(super) by_gtids: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum ReadMode {
     /// Keeps waiting for new events at the end of the binlog.
     Follow,
     /// Scans stop at the end of the binlog.
@@ -57,7 +57,7 @@ pub(super) struct Dump {
 }
 
 impl Dump {
-    pub(super) async fn open(settings: &Arc<Settings>, facts: &Arc<Facts>, start: &Start, purpose: Purpose) -> Result<Dump> {
+    pub(super) async fn open(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, start: &StartPosition, purpose: ReadMode) -> Result<Dump> {
         let (mut server, limit) = (Server::connect(settings).await?, settings.config.millis("connect.keep.alive.interval.ms"));
         server.timeout = limit;
         let gtids = start.offset.gtids.as_ref().filter(|_| start.by_gtids).map(ToString::to_string);
@@ -67,7 +67,7 @@ impl Dump {
         server.query(&format!("SET {heartbeats}, @mariadb_slave_capability = 4{state}")).await?;
         // The server disconnects a replica when another connects with the same nonzero id.
         let request = match purpose {
-            Purpose::Follow => BinlogStreamRequest::new(settings.replica_id),
+            ReadMode::Follow => BinlogStreamRequest::new(settings.replica_id),
             _ => BinlogStreamRequest::new(0).with_non_blocking(),
         };
         let request = match &gtids {
@@ -83,7 +83,7 @@ impl Dump {
         };
         let stream = within(limit, server.into_connection().get_binlog_stream(request)).await;
         let stream = stream.map_err(|error| error.context("cannot read the binlog, which needs the privilege REPLICATION SLAVE"))?;
-        let transactions = Transactions::new(settings.clone(), facts.clone(), purpose != Purpose::ScanStatements);
+        let transactions = Transactions::new(settings.clone(), facts.clone(), purpose != ReadMode::ScanStatements);
         Ok(Dump { stream, transactions, silence: Duration::ZERO, limit })
     }
 
@@ -153,8 +153,8 @@ impl Dump {
 }
 
 /// Returns the creation time of the starting binlog file, or the server's reason to reject.
-pub(super) async fn probe(settings: &Arc<Settings>, facts: &Arc<Facts>, start: &Start) -> Result<Result<u64, String>> {
-    let mut dump = Dump::open(settings, facts, start, Purpose::ScanStatements).await?;
+pub(super) async fn probe(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, start: &StartPosition) -> Result<Result<u64, String>> {
+    let mut dump = Dump::open(settings, facts, start, ReadMode::ScanStatements).await?;
     loop {
         match dump.next(true).await? {
             Next::Step(Step { action: Action::File(_), seconds, .. }) => return Ok(Ok(seconds.into())),
@@ -167,7 +167,7 @@ pub(super) async fn probe(settings: &Arc<Settings>, facts: &Arc<Facts>, start: &
 
 /// The tables and databases changed by DDL in a range of the binlog.
 #[derive(Default)]
-pub(super) struct Changed {
+pub(super) struct DdlChanges {
     tables: BTreeSet<TableId>,
     pub(super) databases: BTreeSet<String>,
     dropped_databases: BTreeSet<String>,
@@ -175,7 +175,7 @@ pub(super) struct Changed {
     has_unknown: bool,
 }
 
-impl Changed {
+impl DdlChanges {
     pub(super) fn has(&self, table: &TableId) -> bool {
         self.has_unknown || self.tables.contains(table) || self.dropped_databases.contains(&table.namespace)
     }
@@ -187,9 +187,9 @@ impl Changed {
     /// Reads from `start` to the present end of the binlog. A definition that the server gave
     /// before this call, of a table that no statement has changed, is therefore the one at `start`
     /// too.
-    pub(super) async fn since(settings: &Arc<Settings>, facts: &Arc<Facts>, server: &mut Server, start: &Start) -> Result<Changed> {
-        let (end, mut file, mut changed) = (server.end(facts).await?.place(), 0, Changed::default());
-        let mut dump = Dump::open(settings, facts, start, Purpose::ScanStatements).await?;
+    pub(super) async fn since(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, server: &mut Server, start: &StartPosition) -> Result<DdlChanges> {
+        let (end, mut file, mut changed) = (server.end(facts).await?.place(), 0, DdlChanges::default());
+        let mut dump = Dump::open(settings, facts, start, ReadMode::ScanStatements).await?;
         loop {
             // A server that shuts down also ends a scan, and then this query fails.
             let Some(step) = dump.scan().await? else { return server.query("SELECT 1").await.map(|_| changed) };
@@ -198,7 +198,7 @@ impl Changed {
                 Action::Close if (file, step.pos) >= end => return Ok(changed),
                 Action::Statement(statement) => match &statement.1 {
                     // It does not change an existing table, and a new table has no earlier rows.
-                    Ok(statement) if statement.is_doubtful() => {}
+                    Ok(statement) if statement.may_be_noop() => {}
                     Ok(statement) => {
                         changed.tables.extend(statement.tables().into_iter().cloned());
                         changed.databases.extend(statement.database().map(str::to_owned));
@@ -218,7 +218,7 @@ impl Changed {
 /// file backwards, until it has found `xid` or no file is left.
 pub(super) async fn find_prepared(
     settings: &Arc<Settings>,
-    facts: &Arc<Facts>,
+    facts: &Arc<ServerInfo>,
     place: &Offset,
     xid: &str,
     cascades: &Arc<Cascades>,
@@ -229,8 +229,8 @@ pub(super) async fn find_prepared(
     let mut found = HashMap::new();
     for (file, _) in files.into_iter().rev().filter(|(file, _)| file_number(file) <= place.place().0) {
         let end = if file == place.file { place.pos } else { u64::MAX };
-        let start = Start { offset: Offset { file, pos: FIRST_POSITION, ..Offset::default() }, by_gtids: false };
-        let mut dump = Dump::open(settings, facts, &start, Purpose::ScanRows).await?;
+        let start = StartPosition { offset: Offset { file, pos: FIRST_POSITION, ..Offset::default() }, by_gtids: false };
+        let mut dump = Dump::open(settings, facts, &start, ReadMode::ScanRows).await?;
         dump.watch(cascades.clone());
         loop {
             match dump.scan().await?.ok_or_else(|| ConnectError::retriable("the server has ended the binlog"))? {

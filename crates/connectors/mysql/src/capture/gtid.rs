@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_forms_are_read() {
+    fn parses_mysql_and_mariadb_gtid_sets() {
         assert_eq!(GtidSet::parse("A:1-3:4:7:tag:2,\nb:5").unwrap().to_string(), "a:1-4:7-7,a:tag:2-2,b:5-5");
         assert_eq!(GtidSet::parse("0-2-9,0-1-4,1-1-1").unwrap().to_string(), "0-2-9,1-1-1");
         assert_eq!(["a:3-1", "0-1", "x"].map(GtidSet::parse), [None, None, None]);

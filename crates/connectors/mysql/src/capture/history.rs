@@ -9,8 +9,8 @@ use std::collections::HashSet;
 use ottla_connector_capture::now_nanos;
 use serde_json::{Value, json};
 
-use super::ddl::{Outcome, Sql};
-use super::lists::Lists;
+use super::ddl::{CreateOutcome, Sql};
+use super::lists::TableLists;
 use super::offset::Offset;
 
 pub(super) struct Entry {
@@ -21,7 +21,7 @@ pub(super) struct Entry {
     /// Whether Debezium wrote the entry, which then has the position after the statement.
     is_debeziums: bool,
     /// The include and exclude lists. Such an entry has no statement.
-    pub(super) lists: Option<Lists>,
+    pub(super) lists: Option<TableLists>,
 }
 
 impl Entry {
@@ -39,8 +39,8 @@ impl Entry {
             "session": {"sql_mode": self.sql.sql_mode, "character_set_server": self.sql.charset, "time_zone": self.sql.time_zone},
             "may_copy_temporary": self.sql.may_copy_temporary,
         });
-        if self.sql.outcome != Outcome::Untold {
-            entry["is_certain"] = (self.sql.outcome == Outcome::Made).into();
+        if self.sql.outcome != CreateOutcome::Untold {
+            entry["is_certain"] = (self.sql.outcome == CreateOutcome::Made).into();
         }
         if let Some(lists) = &self.lists {
             entry["lists"] = lists.to_json();
@@ -48,7 +48,7 @@ impl Entry {
         entry.to_string()
     }
 
-    pub(super) fn of_lists(place: &Offset, lists: Lists) -> Entry {
+    pub(super) fn of_lists(place: &Offset, lists: TableLists) -> Entry {
         Entry { lists: Some(lists), ..Entry::new(place, true, Sql::default()) }
     }
 
@@ -64,10 +64,10 @@ impl Entry {
             (session["sql_mode"].as_u64().unwrap_or(0), session["character_set_server"].as_str().map(str::to_owned));
         sql.may_copy_temporary = entry["may_copy_temporary"] == true;
         sql.time_zone = session["time_zone"].as_str().map(str::to_owned);
-        sql.outcome = entry["is_certain"].as_bool().map_or(Outcome::Untold, |it| if it { Outcome::Made } else { Outcome::Doubtful });
+        sql.outcome = entry["is_certain"].as_bool().map_or(CreateOutcome::Untold, |it| if it { CreateOutcome::Made } else { CreateOutcome::Uncertain });
         let place = Offset::parse(position)?;
         sql.is_shown = place.is_in_snapshot;
-        Ok(Some(Entry { place, sql, is_debeziums: session.is_null(), lists: Lists::parse(&entry["lists"]) }))
+        Ok(Some(Entry { place, sql, is_debeziums: session.is_null(), lists: TableLists::parse(&entry["lists"]) }))
     }
 
     fn is_reached(&self, offset: &Offset) -> bool {
@@ -85,7 +85,7 @@ pub(super) struct Replay<'a> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ReplayAction {
     Skip,
     Apply,
     /// A snapshot begins, which replaces all that is known.
@@ -98,37 +98,37 @@ impl Replay<'_> {
     }
 
     /// A task that starts from an older offset stores statements again. Each must count only once.
-    pub(super) fn judge(&mut self, entry: &Entry) -> Verdict {
+    pub(super) fn classify(&mut self, entry: &Entry) -> ReplayAction {
         let restarts = entry.place.is_in_snapshot && entry.sql.text.starts_with("SET character_set_server");
         if !entry.is_reached(self.offset) || !restarts && self.last.as_ref().is_some_and(|last| entry.place.is_before(last, false)) {
-            return Verdict::Skip;
+            return ReplayAction::Skip;
         }
         if restarts || self.last.as_ref().is_some_and(|last| !entry.place.is_before(last, true)) {
             self.seen.clear();
         }
         self.last = Some(entry.place.clone());
         match (restarts, entry.place.is_in_snapshot || self.seen.insert(entry.sql.text.clone())) {
-            (true, _) => Verdict::Restart,
-            (_, true) => Verdict::Apply,
-            _ => Verdict::Skip,
+            (true, _) => ReplayAction::Restart,
+            (_, true) => ReplayAction::Apply,
+            _ => ReplayAction::Skip,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Verdict::{Apply, Restart, Skip};
+    use super::ReplayAction::{Apply, Restart, Skip};
     use super::*;
 
     fn at(origin: &str, pos: u64) -> Offset {
         Offset { file: "b.000001".to_owned(), pos, origin: Some(origin.to_owned()), ..Offset::default() }
     }
 
-    fn verdicts<const N: usize>(offset: &Offset, entries: [(Offset, &str); N]) -> [Verdict; N] {
+    fn verdicts<const N: usize>(offset: &Offset, entries: [(Offset, &str); N]) -> [ReplayAction; N] {
         let mut replay = Replay::new(offset);
         entries.map(|(place, text)| {
             let stored = Entry::new(&place, text.starts_with("SET"), Sql::new("d", text)).to_json("p");
-            replay.judge(&Entry::parse(stored.as_bytes(), "p").unwrap().unwrap())
+            replay.classify(&Entry::parse(stored.as_bytes(), "p").unwrap().unwrap())
         })
     }
 

@@ -6,12 +6,12 @@
 use ottla_connect_api::{ConnectError, Result, Value};
 use ottla_connector_capture::{Column, Events, Table, TableId};
 
-use super::binlog::{Cell, MapColumn, Stored, TableMap};
+use super::binlog::{Cell, MapColumn, StorageType, TableMap};
 use super::charset::Charset;
 use super::ddl::Parsed;
 use super::definition::{ColumnDefinition, Index, Kind, PRIMARY, TableDefinition};
-use super::server::Facts;
-use super::values::{Converter, Forms};
+use super::server::ServerInfo;
+use super::values::{Converter, ValueModes};
 
 pub(super) struct Layout {
     pub(super) table: Table,
@@ -19,7 +19,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub(super) fn new(id: &TableId, definition: &TableDefinition, forms: Forms, events: &mut Events) -> Result<Layout> {
+    pub(super) fn new(id: &TableId, definition: &TableDefinition, forms: ValueModes, events: &mut Events) -> Result<Layout> {
         if definition.is_versioned {
             return Err(ConnectError::config(format!(
                 "{id} has system versioning, which is not supported: put it into table.exclude.list"
@@ -60,10 +60,10 @@ impl Layout {
 }
 
 /// Checks the history's definition against a table map without column names.
-pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &Facts) -> Parsed<TableDefinition> {
+pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &ServerInfo) -> Parsed<TableDefinition> {
     // MariaDB adds a hidden hash column for each unique index too long for a B-tree.
     let is_text = |name: &String| {
-        known.place_of(name).is_some_and(|place| {
+        known.column_index(name).is_some_and(|place| {
             matches!(known.columns[place].kind, Kind::Text | Kind::Blob | Kind::VarChar | Kind::VarBinary | Kind::Json)
         })
     };
@@ -72,7 +72,7 @@ pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &Facts) ->
         .iter()
         .filter(|index| facts.is_mariadb && index.is_unique && index.name != PRIMARY && index.columns.iter().any(is_text))
         .count();
-    let may_be_hashes = |extra: &[MapColumn]| extra.len() <= hashes && extra.iter().all(|column| column.stored == Stored::Integer(8));
+    let may_be_hashes = |extra: &[MapColumn]| extra.len() <= hashes && extra.iter().all(|column| column.stored == StorageType::Integer(8));
     if !known.is_versioned && !map.columns.get(known.columns.len()..).is_some_and(may_be_hashes) {
         return Err(format!("its rows have {} columns, and the schema history has {}", map.columns.len(), known.columns.len()));
     }
@@ -92,13 +92,13 @@ pub(super) fn checked(known: &TableDefinition, map: &TableMap, facts: &Facts) ->
 
 /// Returns the definition that a map with names has. The history adds what a map lacks, such as
 /// defaults, to the columns on which both agree.
-pub(super) fn described(known: Option<&TableDefinition>, map: &TableMap, facts: &Facts) -> TableDefinition {
-    let is_hash = |column: &&MapColumn| facts.is_mariadb && column.name.starts_with("DB_ROW_HASH_") && column.stored == Stored::Integer(8);
+pub(super) fn described(known: Option<&TableDefinition>, map: &TableMap, facts: &ServerInfo) -> TableDefinition {
+    let is_hash = |column: &&MapColumn| facts.is_mariadb && column.name.starts_with("DB_ROW_HASH_") && column.stored == StorageType::Integer(8);
     let visible = &map.columns[..map.columns.len() - map.columns.iter().rev().take_while(is_hash).count()];
     let mut table = TableDefinition { is_versioned: known.is_some_and(|known| known.is_versioned), ..TableDefinition::default() };
     for mapped in visible {
         let plain = column(mapped, facts);
-        let same = known.and_then(|known| Some(&known.columns[known.place_of(&mapped.name)?])).filter(|it| fits(it, mapped.stored));
+        let same = known.and_then(|known| Some(&known.columns[known.column_index(&mapped.name)?])).filter(|it| fits(it, mapped.stored));
         let agrees = |it: &&ColumnDefinition| match it.kind {
             Kind::Json | Kind::Uuid | Kind::Inet4 | Kind::Inet6 | Kind::Year | Kind::Vector => true,
             kind => it.is_unsigned == plain.is_unsigned && kind.has_charset() == plain.kind.has_charset(),
@@ -125,39 +125,39 @@ pub(super) fn described(known: Option<&TableDefinition>, map: &TableMap, facts: 
     table
 }
 
-fn column(mapped: &MapColumn, facts: &Facts) -> ColumnDefinition {
+fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
     let charset = mapped.collation.map(|number| facts.charsets.get(&number).map_or("unknown", String::as_str));
     let is_binary = charset == Some("binary");
     let (kind, type_name, length) = match mapped.stored {
-        Stored::Integer(1) => (Kind::TinyInt, "TINYINT", None),
-        Stored::Integer(2) => (Kind::SmallInt, "SMALLINT", None),
-        Stored::Integer(3) => (Kind::MediumInt, "MEDIUMINT", None),
-        Stored::Integer(4) => (Kind::Int, "INT", None),
-        Stored::Integer(_) => (Kind::BigInt, "BIGINT", None),
-        Stored::Float => (Kind::Float, "FLOAT", None),
-        Stored::Double => (Kind::Double, "DOUBLE", None),
-        Stored::Decimal(precision, _) => (Kind::Decimal, "DECIMAL", Some(precision.into())),
-        Stored::Bit(bits) => (Kind::Bit, "BIT", Some(bits.into())),
-        Stored::Year => (Kind::Year, "YEAR", None),
-        Stored::Date => (Kind::Date, "DATE", None),
-        Stored::Time(digits) => (Kind::Time, "TIME", digits.map(u32::from)),
-        Stored::DateTime(digits) => (Kind::DateTime, "DATETIME", digits.map(u32::from)),
-        Stored::Timestamp(digits) => (Kind::Timestamp, "TIMESTAMP", digits.map(u32::from)),
-        Stored::Char(bytes) if is_binary => (Kind::Binary, "BINARY", Some(bytes.into())),
-        Stored::Char(_) => (Kind::Char, "CHAR", None),
-        Stored::VarChar(_) => (Kind::VarChar, if is_binary { "VARBINARY" } else { "VARCHAR" }, None),
-        Stored::Blob(_) => (Kind::Text, if is_binary { "BLOB" } else { "TEXT" }, None),
-        Stored::Enum(_) => (Kind::Enum, "ENUM", None),
-        Stored::Set(_) => (Kind::Set, "SET", None),
-        Stored::Json(_) => (Kind::Json, "JSON", None),
-        Stored::Geometry(_) if mapped.is_point => (Kind::Point, "POINT", None),
-        Stored::Geometry(_) => (Kind::Geometry, "GEOMETRY", None),
-        Stored::Vector(_) => (Kind::Vector, "VECTOR", None),
+        StorageType::Integer(1) => (Kind::TinyInt, "TINYINT", None),
+        StorageType::Integer(2) => (Kind::SmallInt, "SMALLINT", None),
+        StorageType::Integer(3) => (Kind::MediumInt, "MEDIUMINT", None),
+        StorageType::Integer(4) => (Kind::Int, "INT", None),
+        StorageType::Integer(_) => (Kind::BigInt, "BIGINT", None),
+        StorageType::Float => (Kind::Float, "FLOAT", None),
+        StorageType::Double => (Kind::Double, "DOUBLE", None),
+        StorageType::Decimal(precision, _) => (Kind::Decimal, "DECIMAL", Some(precision.into())),
+        StorageType::Bit(bits) => (Kind::Bit, "BIT", Some(bits.into())),
+        StorageType::Year => (Kind::Year, "YEAR", None),
+        StorageType::Date => (Kind::Date, "DATE", None),
+        StorageType::Time(digits) => (Kind::Time, "TIME", digits.map(u32::from)),
+        StorageType::DateTime(digits) => (Kind::DateTime, "DATETIME", digits.map(u32::from)),
+        StorageType::Timestamp(digits) => (Kind::Timestamp, "TIMESTAMP", digits.map(u32::from)),
+        StorageType::Char(bytes) if is_binary => (Kind::Binary, "BINARY", Some(bytes.into())),
+        StorageType::Char(_) => (Kind::Char, "CHAR", None),
+        StorageType::VarChar(_) => (Kind::VarChar, if is_binary { "VARBINARY" } else { "VARCHAR" }, None),
+        StorageType::Blob(_) => (Kind::Text, if is_binary { "BLOB" } else { "TEXT" }, None),
+        StorageType::Enum(_) => (Kind::Enum, "ENUM", None),
+        StorageType::Set(_) => (Kind::Set, "SET", None),
+        StorageType::Json(_) => (Kind::Json, "JSON", None),
+        StorageType::Geometry(_) if mapped.is_point => (Kind::Point, "POINT", None),
+        StorageType::Geometry(_) => (Kind::Geometry, "GEOMETRY", None),
+        StorageType::Vector(_) => (Kind::Vector, "VECTOR", None),
     };
     let mut column = ColumnDefinition::new(mapped.name.clone(), kind, type_name);
     (column.length, column.is_optional, column.is_unsigned) = (length, mapped.is_optional, mapped.is_unsigned && kind != Kind::Year);
     column.type_name.push_str(if column.is_unsigned { " UNSIGNED" } else { "" });
-    if let Stored::Decimal(_, scale) = mapped.stored {
+    if let StorageType::Decimal(_, scale) = mapped.stored {
         column.scale = Some(scale.into());
     }
     if let Some(charset) = charset.filter(|_| kind.has_charset()) {
@@ -167,33 +167,33 @@ fn column(mapped: &MapColumn, facts: &Facts) -> ColumnDefinition {
     column
 }
 
-fn fits(column: &ColumnDefinition, stored: Stored) -> bool {
+fn fits(column: &ColumnDefinition, stored: StorageType) -> bool {
     let length = column.length.unwrap_or(0);
     match (column.kind, stored) {
-        (Kind::Decimal, Stored::Decimal(precision, scale)) => (length, column.scale) == (precision.into(), Some(scale.into())),
-        (Kind::Bit, Stored::Bit(bits)) => length == u32::from(bits),
-        (Kind::Time, Stored::Time(digits)) | (Kind::DateTime, Stored::DateTime(digits)) | (Kind::Timestamp, Stored::Timestamp(digits)) => {
+        (Kind::Decimal, StorageType::Decimal(precision, scale)) => (length, column.scale) == (precision.into(), Some(scale.into())),
+        (Kind::Bit, StorageType::Bit(bits)) => length == u32::from(bits),
+        (Kind::Time, StorageType::Time(digits)) | (Kind::DateTime, StorageType::DateTime(digits)) | (Kind::Timestamp, StorageType::Timestamp(digits)) => {
             length == u32::from(digits.unwrap_or(0))
         }
-        (Kind::TinyInt | Kind::Boolean, Stored::Integer(1))
-        | (Kind::SmallInt, Stored::Integer(2))
-        | (Kind::MediumInt, Stored::Integer(3))
-        | (Kind::Int, Stored::Integer(4))
-        | (Kind::BigInt, Stored::Integer(8))
-        | (Kind::Float | Kind::Real, Stored::Float)
-        | (Kind::Double | Kind::Real, Stored::Double)
-        | (Kind::Year, Stored::Year)
-        | (Kind::Date, Stored::Date)
-        | (Kind::Char | Kind::Binary | Kind::Uuid | Kind::Inet4 | Kind::Inet6, Stored::Char(_))
-        | (Kind::VarChar | Kind::VarBinary | Kind::Vector, Stored::VarChar(_))
-        | (Kind::Text | Kind::Blob | Kind::Json, Stored::Blob(_))
-        | (Kind::Enum, Stored::Enum(_))
-        | (Kind::Set, Stored::Set(_))
-        | (Kind::Json, Stored::Json(_))
-        | (Kind::Point | Kind::Geometry, Stored::Geometry(_))
-        | (Kind::Vector, Stored::Vector(_)) => true,
+        (Kind::TinyInt | Kind::Boolean, StorageType::Integer(1))
+        | (Kind::SmallInt, StorageType::Integer(2))
+        | (Kind::MediumInt, StorageType::Integer(3))
+        | (Kind::Int, StorageType::Integer(4))
+        | (Kind::BigInt, StorageType::Integer(8))
+        | (Kind::Float | Kind::Real, StorageType::Float)
+        | (Kind::Double | Kind::Real, StorageType::Double)
+        | (Kind::Year, StorageType::Year)
+        | (Kind::Date, StorageType::Date)
+        | (Kind::Char | Kind::Binary | Kind::Uuid | Kind::Inet4 | Kind::Inet6, StorageType::Char(_))
+        | (Kind::VarChar | Kind::VarBinary | Kind::Vector, StorageType::VarChar(_))
+        | (Kind::Text | Kind::Blob | Kind::Json, StorageType::Blob(_))
+        | (Kind::Enum, StorageType::Enum(_))
+        | (Kind::Set, StorageType::Set(_))
+        | (Kind::Json, StorageType::Json(_))
+        | (Kind::Point | Kind::Geometry, StorageType::Geometry(_))
+        | (Kind::Vector, StorageType::Vector(_)) => true,
         // The server makes a TEXT of a VARCHAR that has more than 65,535 bytes.
-        (Kind::VarChar | Kind::VarBinary, Stored::Blob(_)) => length > 16_383,
+        (Kind::VarChar | Kind::VarBinary, StorageType::Blob(_)) => length > 16_383,
         _ => false,
     }
 }

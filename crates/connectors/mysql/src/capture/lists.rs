@@ -10,15 +10,15 @@ const KEYS: [&str; 4] = ["database.include.list", "database.exclude.list", "tabl
 
 /// The values of [`KEYS`].
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Lists([String; 4]);
+pub(super) struct TableLists([String; 4]);
 
-impl Lists {
-    pub(super) fn of(config: &Config) -> Lists {
-        Lists(KEYS.map(|key| config.string(key).to_owned()))
+impl TableLists {
+    pub(super) fn of(config: &Config) -> TableLists {
+        TableLists(KEYS.map(|key| config.string(key).to_owned()))
     }
 
-    pub(super) fn parse(json: &Value) -> Option<Lists> {
-        json.is_object().then(|| Lists(KEYS.map(|key| json[key].as_str().unwrap_or_default().to_owned())))
+    pub(super) fn parse(json: &Value) -> Option<TableLists> {
+        json.is_object().then(|| TableLists(KEYS.map(|key| json[key].as_str().unwrap_or_default().to_owned())))
     }
 
     pub(super) fn to_json(&self) -> Value {

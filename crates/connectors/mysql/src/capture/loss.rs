@@ -62,6 +62,6 @@ impl Loss {
 }
 
 /// For a loss fixed by updating the row, which emits an event and so needs no snapshot.
-fn correct(kind: &'static str, table: &TableId, column: &ColumnDefinition, problem: &str, cure: &str) -> Discrepancy {
-    Discrepancy::new(kind, table, problem, cure).in_column(&column.name)
+fn correct(kind: &'static str, table: &TableId, column: &ColumnDefinition, problem: &str, suggested_fix: &str) -> Discrepancy {
+    Discrepancy::new(kind, table, problem, suggested_fix).in_column(&column.name)
 }

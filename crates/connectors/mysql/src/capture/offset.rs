@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_files_of_one_binlog_count_more_than_gtids() {
+    fn file_positions_take_precedence_over_gtids_in_one_binlog() {
         let at = |file: u64, created: u64, origin: &str, gtids: &str| Offset {
             file: format!("b.{file:06}"),
             origin: Some(origin.to_owned()),

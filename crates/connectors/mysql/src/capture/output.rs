@@ -13,7 +13,7 @@ use super::config::Settings;
 use super::ddl::{Sql, Statement};
 use super::offset::Offset;
 use super::schema_changes::{SchemaChanges, table_changes};
-use super::values::Forms;
+use super::values::ValueModes;
 
 const BATCH_BYTES: usize = 1 << 20;
 /// The minimum interval between batches that have only an offset.
@@ -36,7 +36,7 @@ pub(super) struct Provenance<'a> {
 pub(super) struct Output {
     settings: Arc<Settings>,
     pub(super) events: Events,
-    pub(super) forms: Forms,
+    pub(super) forms: ValueModes,
     schema_changes: Option<SchemaChanges>,
     pub(super) records: Vec<Record>,
     /// About how many bytes the records' rows had.
@@ -79,7 +79,7 @@ impl Output {
         let schema_changes = || SchemaChanges::new(config.string("topic.prefix"), connector, events.source_schema());
         Ok(Output {
             settings: settings.clone(),
-            forms: Forms::new(config),
+            forms: ValueModes::new(config),
             schema_changes: config.boolean("include.schema.changes").then(schema_changes),
             events,
             records: Vec::new(),

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use ottla_connect_api::{ConnectError, Result};
 
 use super::config::Settings;
-use super::dump::{Start, probe};
+use super::dump::{StartPosition, probe};
 use super::offset::{Offset, file_number};
-use super::server::{Facts, Server};
+use super::server::{ServerInfo, Server};
 
 /// Returns where to begin, or why the binlog does not continue at the offset.
 pub(super) async fn locate(
     settings: &Arc<Settings>,
-    facts: &Arc<Facts>,
+    facts: &Arc<ServerInfo>,
     server: &mut Server,
     stored: &Offset,
-) -> Result<Result<Start, String>> {
+) -> Result<Result<StartPosition, String>> {
     let mut offset = Offset { gtids: stored.gtids.clone().filter(|_| facts.has_gtids), ..stored.clone() };
     let files = server.files().await?;
     let size = files.iter().find(|(name, _)| *name == offset.file).map(|(_, size)| *size);
@@ -46,7 +46,7 @@ pub(super) async fn locate(
         settings.context.warn(&format!("{problem}, which is repeated"));
         (offset.event, offset.row) = (0, 0);
     }
-    let start = Start { offset, by_gtids };
+    let start = StartPosition { offset, by_gtids };
     Ok(match probe(settings, facts, &start).await? {
         Err(reason) if is_purged && start.offset.origin.as_ref() == Some(&facts.origin) => {
             Err(format!("that file has been purged: {reason}"))

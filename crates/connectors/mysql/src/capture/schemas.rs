@@ -1,6 +1,6 @@
 //! Keeps the catalog in sync with the binlog position, using the history and the server.
 
-mod asking;
+mod lookup;
 
 use std::sync::Arc;
 
@@ -8,37 +8,37 @@ use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_capture::{Events, TableId};
 
-use self::asking::Questions;
+use self::lookup::LookupState;
 use super::catalog::Catalog;
 use super::config::Settings;
 use super::ddl::{Body, Sql, Statement, parse};
-use super::history::{Entry, Replay, Verdict};
-use super::lists::Lists;
+use super::history::{Entry, Replay, ReplayAction};
+use super::lists::TableLists;
 use super::offset::Offset;
-use super::server::{Facts, Server};
+use super::server::{ServerInfo, Server};
 use super::store::Store;
 
 pub(super) struct Schemas {
     settings: Arc<Settings>,
-    facts: Arc<Facts>,
+    facts: Arc<ServerInfo>,
     store: Store,
     pub(super) catalog: Catalog,
     /// Whether the history begins with a snapshot.
     has_snapshot: bool,
     /// The lists with which the binlog has been read up to the offset, if the history has them.
-    lists: Option<Lists>,
-    questions: Questions,
+    lists: Option<TableLists>,
+    lookups: LookupState,
 }
 
 /// Applies a statement that the server has given or that has been applied before.
-pub(super) fn replay(catalog: &mut Catalog, sql: &Sql, facts: &Facts) {
+pub(super) fn replay(catalog: &mut Catalog, sql: &Sql, facts: &ServerInfo) {
     if let Ok(statement) = parse(sql, facts.folds, facts.is_mariadb) {
         catalog.apply(&statement, sql.charset.as_deref());
     }
 }
 
 /// Parses the output of `SHOW CREATE TABLE`.
-pub(super) fn defined(table: &TableId, sql: &Sql, facts: &Facts) -> super::catalog::Known {
+pub(super) fn defined(table: &TableId, sql: &Sql, facts: &ServerInfo) -> super::catalog::MaybeDefinition {
     let mut catalog = Catalog::default();
     replay(&mut catalog, sql, facts);
     catalog.table(table)
@@ -46,7 +46,7 @@ pub(super) fn defined(table: &TableId, sql: &Sql, facts: &Facts) -> super::catal
 
 impl Schemas {
     /// Loads the table definitions as of `offset`, or none without an offset.
-    pub(super) async fn open(settings: &Arc<Settings>, facts: &Arc<Facts>, offset: Option<&Offset>) -> Result<Schemas> {
+    pub(super) async fn open(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, offset: Option<&Offset>) -> Result<Schemas> {
         let (store, mut catalog) = (Store::open(settings).await?, Catalog::default());
         let (mut choice, mut problem) = (offset.map(Replay::new), None);
         let (mut has_snapshot, mut lists) = (false, None);
@@ -57,10 +57,10 @@ impl Schemas {
                     lists = Some(stored);
                 }
             }
-            (Ok(Some(entry)), Some(choice)) => match choice.judge(&entry) {
-                Verdict::Skip => {}
-                Verdict::Apply => replay(&mut catalog, &entry.sql, facts),
-                Verdict::Restart => {
+            (Ok(Some(entry)), Some(choice)) => match choice.classify(&entry) {
+                ReplayAction::Skip => {}
+                ReplayAction::Apply => replay(&mut catalog, &entry.sql, facts),
+                ReplayAction::Restart => {
                     (catalog, has_snapshot, lists) = (Catalog::default(), true, None);
                     replay(&mut catalog, &entry.sql, facts);
                 }
@@ -72,7 +72,7 @@ impl Schemas {
         if let Some(reason) = problem {
             return Err(ConnectError::config(format!("{store} has an entry that is not of a schema history, as {reason}: choose another")));
         }
-        Ok(Schemas { settings: settings.clone(), facts: facts.clone(), store, catalog, has_snapshot, lists, questions: Questions::new() })
+        Ok(Schemas { settings: settings.clone(), facts: facts.clone(), store, catalog, has_snapshot, lists, lookups: LookupState::new() })
     }
 
     async fn store(&self, entries: impl Iterator<Item = Entry> + Send) -> Result<()> {
@@ -89,7 +89,7 @@ impl Schemas {
 
     /// Stores the config's lists, with which the binlog is read from `place` on.
     pub(super) async fn keep_lists(&mut self, place: &Offset) -> Result<()> {
-        let lists = Lists::of(&self.settings.config);
+        let lists = TableLists::of(&self.settings.config);
         self.store([Entry::of_lists(place, lists.clone())].into_iter()).await?;
         self.lists = Some(lists);
         Ok(())
@@ -98,7 +98,7 @@ impl Schemas {
     /// Reports the tables added to the lists since `place`, which no snapshot has read.
     pub(super) async fn compare_lists(&mut self, server: &mut Server, place: &Offset, events: &Events) -> Result<()> {
         match &self.lists {
-            Some(old) if *old == Lists::of(&self.settings.config) => return Ok(()),
+            Some(old) if *old == TableLists::of(&self.settings.config) => return Ok(()),
             Some(old) if self.settings.snapshot_mode() != "no_data" && !place.is_in_snapshot => {
                 for table in old.left_out(server.captured_tables(&self.settings, &self.facts).await?)? {
                     let problem = "the table was added to the lists, and its older rows have no events";
@@ -118,7 +118,7 @@ impl Schemas {
         }
         let mut matters = statement.database().map_or(Ok(false), |name| self.settings.follows_database(name))?;
         for table in tables {
-            self.questions.forget(table);
+            self.lookups.forget(table);
             matters |= self.catalog.has_table(table) || self.settings.follows(table)?;
         }
         // Dropping a database also drops tracked tables that were moved into it.

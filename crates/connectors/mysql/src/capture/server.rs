@@ -20,7 +20,7 @@ use crate::connection::{classify, code, quote, timed_out, within};
 const NOT_THERE: &[u16] = &[1044, 1049, 1142, 1143, 1146, 1932];
 
 /// The server properties that a binlog reader needs.
-pub(super) struct Facts {
+pub(super) struct ServerInfo {
     pub(super) is_mariadb: bool,
     /// See [`Offset::origin`].
     pub(super) origin: String,
@@ -32,7 +32,7 @@ pub(super) struct Facts {
     variables: HashMap<String, String>,
 }
 
-impl Facts {
+impl ServerInfo {
     pub(super) fn variable(&self, name: &str) -> &str {
         self.variables.get(name).map_or("", String::as_str)
     }
@@ -42,8 +42,8 @@ impl Facts {
         self.variable("version").split('.').next().and_then(|number| number.parse().ok()) >= Some(major)
     }
 
-    pub(super) fn with_variables(&self, variables: HashMap<String, String>) -> Facts {
-        Facts { variables, origin: self.origin.clone(), charsets: self.charsets.clone(), ..*self }
+    pub(super) fn with_variables(&self, variables: HashMap<String, String>) -> ServerInfo {
+        ServerInfo { variables, origin: self.origin.clone(), charsets: self.charsets.clone(), ..*self }
     }
 
     pub(super) fn id(&self, database: &str, table: &str) -> TableId {
@@ -55,8 +55,8 @@ impl Facts {
         for (name, wanted) in [("log_bin", "ON"), ("binlog_format", "ROW"), ("binlog_row_image", "FULL")] {
             let value = self.variable(name);
             if value != wanted {
-                let cure = if name == "log_bin" { "start it with --log-bin".to_owned() } else { format!("set {name}={wanted} there") };
-                return Err(ConnectError::config(format!("the server {} has {name}={value}: {cure}", settings.options)));
+                let suggested_fix = if name == "log_bin" { "start it with --log-bin".to_owned() } else { format!("set {name}={wanted} there") };
+                return Err(ConnectError::config(format!("the server {} has {name}={value}: {suggested_fix}", settings.options)));
             }
         }
         if self.variable("server_id") == settings.replica_id.to_string() {
@@ -121,7 +121,7 @@ impl Server {
         Ok(self.pairs(sql).await?.into_iter().collect())
     }
 
-    pub(super) async fn facts(&mut self) -> Result<Arc<Facts>> {
+    pub(super) async fn facts(&mut self) -> Result<Arc<ServerInfo>> {
         const UNKNOWN_COLUMN: u16 = 1054;
         let variables = self.variables().await?;
         let is_mariadb = variables.get("version").is_some_and(|version| version.contains("MariaDB"));
@@ -131,7 +131,7 @@ impl Server {
             Some(rows) => rows,
             None => self.query(&format!("{sql}COLLATIONS")).await?,
         };
-        Ok(Arc::new(Facts {
+        Ok(Arc::new(ServerInfo {
             is_mariadb,
             origin: variables.get("server_uuid").or(variables.get("server_id")).cloned().unwrap_or_default(),
             has_gtids: is_mariadb || variables.get("gtid_mode").is_some_and(|mode| mode == "ON"),
@@ -142,13 +142,13 @@ impl Server {
     }
 
     /// Returns the binlog's end position, and its included and ignored databases.
-    pub(super) async fn status(&mut self, facts: &Facts) -> Result<Vec<Vec<String>>> {
+    pub(super) async fn status(&mut self, facts: &ServerInfo) -> Result<Vec<Vec<String>>> {
         let is_renamed = !facts.is_mariadb && self.connection().server_version() >= (8, 2, 0);
         self.query(if is_renamed { "SHOW BINARY LOG STATUS" } else { "SHOW MASTER STATUS" }).await
     }
 
     /// Returns the end of the binlog. MySQL's GTIDs fit the position only while nothing commits.
-    pub(super) async fn end(&mut self, facts: &Facts) -> Result<Offset> {
+    pub(super) async fn end(&mut self, facts: &ServerInfo) -> Result<Offset> {
         let rows = self.status(facts).await?;
         let [file, pos, rest @ ..] = rows.first().map_or(&[][..], Vec::as_slice) else {
             return Err(ConnectError::config("the server writes no binlog: start it with --log-bin"));
@@ -167,7 +167,7 @@ impl Server {
     }
 
     /// Returns each database with its CREATE statement.
-    pub(super) async fn databases(&mut self, facts: &Facts) -> Result<Vec<(String, Sql)>> {
+    pub(super) async fn databases(&mut self, facts: &ServerInfo) -> Result<Vec<(String, Sql)>> {
         let sql =
             "SELECT SCHEMA_NAME, CONCAT(DEFAULT_CHARACTER_SET_NAME, ' COLLATE ', DEFAULT_COLLATION_NAME) FROM information_schema.SCHEMATA";
         let statement = |(name, charset): (String, String)| {
@@ -179,7 +179,7 @@ impl Server {
     }
 
     /// Returns the tables that the user may see, sorted by name.
-    pub(super) async fn tables(&mut self, facts: &Facts) -> Result<Vec<TableId>> {
+    pub(super) async fn tables(&mut self, facts: &ServerInfo) -> Result<Vec<TableId>> {
         let sql = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES \
             WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED', 'SEQUENCE')";
         let mut tables: Vec<_> = self.pairs(sql).await?.iter().map(|(database, table)| facts.id(database, table)).collect();
@@ -187,7 +187,7 @@ impl Server {
         Ok(tables)
     }
 
-    pub(super) async fn captured_tables(&mut self, settings: &Settings, facts: &Facts) -> Result<Vec<TableId>> {
+    pub(super) async fn captured_tables(&mut self, settings: &Settings, facts: &ServerInfo) -> Result<Vec<TableId>> {
         let mut captured = Vec::new();
         for table in self.tables(facts).await? {
             if settings.captures(&table)? {
@@ -236,7 +236,7 @@ mod tests {
         let pairs = |pairs: [(&str, &str); 3]| pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let settings = crate::capture::config::test_settings(&[]);
         let variables = pairs([("log_bin", "ON"), ("binlog_format", "ROW"), ("binlog_row_image", "FULL_NODUP")]).into();
-        let facts = Facts { is_mariadb: true, origin: String::new(), has_gtids: true, folds: false, charsets: HashMap::new(), variables };
+        let facts = ServerInfo { is_mariadb: true, origin: String::new(), has_gtids: true, folds: false, charsets: HashMap::new(), variables };
         assert!(facts.check(&settings).unwrap_err().to_string().contains("set binlog_row_image=FULL"));
     }
 }

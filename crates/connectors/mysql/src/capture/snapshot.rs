@@ -10,8 +10,8 @@ use mysql_async::{Row, Value as Raw};
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Result, Value};
 use ottla_connector_capture::types::{DAY_MICROS, epoch_days};
-use ottla_connector_capture::{Change, Place, Snapshot as Mark, TableId, now_nanos};
-use ottla_wire::common::inert;
+use ottla_connector_capture::{Change, ChangePosition, Snapshot as Mark, TableId, now_nanos};
+use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
 
 use super::binlog::{Cell, Moment, micros};
@@ -19,13 +19,13 @@ use super::catalog::Catalog;
 use super::config::Settings;
 use super::ddl::{Sql, Statement, parse};
 use super::definition::{Kind, same_name};
-use super::dump::{Changed, Start, probe};
+use super::dump::{DdlChanges, StartPosition, probe};
 use super::gtid::GtidSet;
 use super::layout::Layout;
 use super::offset::Offset;
 use super::output::{Output, Provenance};
 use super::schemas::defined;
-use super::server::{Facts, Server, quoted};
+use super::server::{ServerInfo, Server, quoted};
 use crate::connection::{quote, within};
 
 /// How often a snapshot begins again because a table has changed meanwhile.
@@ -36,26 +36,26 @@ const DENIED: &[u16] = &[1044, 1045, 1142, 1227];
 
 pub(super) struct Snapshot {
     settings: Arc<Settings>,
-    facts: Arc<Facts>,
+    facts: Arc<ServerInfo>,
     /// Its transaction sees the tables as they were at `start`.
     server: Server,
     /// The session that has a lock.
     lock: Option<Server>,
-    pub(super) start: Start,
+    pub(super) start: StartPosition,
     /// The CREATE statements of all tracked databases and tables.
     pub(super) statements: Vec<Sql>,
     captured: Vec<(TableId, Sql)>,
 }
 
 /// A row held back until the next one arrives, so that the last row can be marked.
-struct Waiting {
+struct PendingRow {
     layout: Arc<Layout>,
     row: Vec<Value>,
     mark: Mark,
 }
 
 impl Snapshot {
-    pub(super) async fn begin(settings: &Arc<Settings>, facts: &Arc<Facts>) -> Result<Snapshot> {
+    pub(super) async fn begin(settings: &Arc<Settings>, facts: &Arc<ServerInfo>) -> Result<Snapshot> {
         for _ in 0..ATTEMPTS {
             if let Some(snapshot) = Snapshot::try_begin(settings, facts).await? {
                 return Ok(snapshot);
@@ -64,7 +64,7 @@ impl Snapshot {
         Err(ConnectError::retriable(format!("tables have changed at each of {ATTEMPTS} attempts to begin a snapshot")))
     }
 
-    async fn try_begin(settings: &Arc<Settings>, facts: &Arc<Facts>) -> Result<Option<Snapshot>> {
+    async fn try_begin(settings: &Arc<Settings>, facts: &Arc<ServerInfo>) -> Result<Option<Snapshot>> {
         let mut server = Server::connect(settings).await?;
         let no_limit = if facts.is_mariadb { "max_statement_time" } else { "max_execution_time" };
         server.query(&format!("SET {no_limit} = 0, lock_wait_timeout = {}", lock_seconds(settings))).await?;
@@ -83,7 +83,7 @@ impl Snapshot {
         }
         // While others commit, MySQL's position may be ahead of its tables, but its GTIDs never are.
         let by_gtids = !facts.is_mariadb && !is_global && offset.gtids.is_some();
-        let mut start = Start { offset, by_gtids };
+        let mut start = StartPosition { offset, by_gtids };
 
         let (charset, collation) = (facts.variable("character_set_server"), facts.variable("collation_server"));
         let mut statements = vec![Sql::new("", format!("SET character_set_server={charset}, collation_server={collation}"))];
@@ -104,7 +104,7 @@ impl Snapshot {
                 let definition = server.definition(table).await?;
                 if settings.captures(table)? {
                     let gone =
-                        || ConnectError::retriable(inert::line(&format!("{table} is gone, or the user lacks the privilege SELECT on it")));
+                        || ConnectError::retriable(escape::line(&format!("{table} is gone, or the user lacks the privilege SELECT on it")));
                     captured.push((table.clone(), definition.clone().ok_or_else(gone)?));
                 }
                 statements.extend(definition);
@@ -115,7 +115,7 @@ impl Snapshot {
             settings.filter.check_queries(&captured.iter().map(|(table, _)| table).collect::<Vec<_>>(), |it| settings.context.warn(it))?;
         }
         if settings.snapshot_mode() != "initial_only" {
-            let changed = Changed::since(settings, facts, &mut server, &start).await?;
+            let changed = DdlChanges::since(settings, facts, &mut server, &start).await?;
             if changed.has_any(|table| settings.captures(table).unwrap_or(true)) || captured.iter().any(|(table, _)| changed.has(table)) {
                 return Ok(None);
             }
@@ -137,7 +137,7 @@ impl Snapshot {
         Ok(Some(Snapshot { settings: settings.clone(), facts: facts.clone(), server, lock, start, statements, captured }))
     }
 
-    fn provenance(start: &Start, snapshot: Mark) -> Provenance<'_> {
+    fn provenance(start: &StartPosition, snapshot: Mark) -> Provenance<'_> {
         let (file, pos) = (&start.offset.file, start.offset.pos);
         Provenance { micros: now_nanos() / 1000, snapshot, server_id: 0, gtid: None, file, pos, row: 0, thread: None, query: None }
     }
@@ -159,10 +159,10 @@ impl Snapshot {
     /// Reads the rows. Each full batch has `offset`, and the last rows stay in `output`.
     pub(super) async fn read(mut self, output: &mut Output, offset: Option<&Offset>) -> Result<()> {
         let (mut waiting, has_rows) = (None, self.settings.snapshot_mode() != "no_data");
-        output.events.place = Place::Snapshot;
+        output.events.place = ChangePosition::Snapshot;
         self.server.query("SAVEPOINT tables_closed").await?;
         for (table, sql) in std::mem::take(&mut self.captured) {
-            let in_table = |error: ConnectError| error.context(inert::line(&format!("the snapshot of {table}")));
+            let in_table = |error: ConnectError| error.context(escape::line(&format!("the snapshot of {table}")));
             let definition = defined(&table, &sql, &self.facts).map_err(|reason| in_table(ConnectError::failed(reason)))?;
             if definition.is_sequence || !has_rows || !self.settings.filter.snapshots(&table)? {
                 continue;
@@ -176,14 +176,14 @@ impl Snapshot {
             }
             if !sql.text.contains(" ENGINE=InnoDB") && self.lock.is_none() {
                 let problem = "the table is not in InnoDB, so its changes during the snapshot may come twice";
-                let cure = "a copy with a key ends up right, and snapshot.locking.mode=extended prevents it";
-                output.events.note(&Discrepancy::new("repeated-changes", &table, problem, cure));
+                let suggested_fix = "a copy with a key ends up right, and snapshot.locking.mode=extended prevents it";
+                output.events.note(&Discrepancy::new("repeated-changes", &table, problem, suggested_fix));
             }
             self.read_table(&layout, &mut waiting, output, offset).await.map_err(in_table)?;
             self.server.query("ROLLBACK TO SAVEPOINT tables_closed").await?;
         }
         if let Some(last) = waiting {
-            emit(&self.start, Waiting { mark: Mark::Last, ..last }, output);
+            emit(&self.start, PendingRow { mark: Mark::Last, ..last }, output);
         }
         for session in self.lock.into_iter().chain([self.server]) {
             session.close().await;
@@ -194,14 +194,14 @@ impl Snapshot {
     async fn read_table(
         &mut self,
         layout: &Arc<Layout>,
-        waiting: &mut Option<Waiting>,
+        waiting: &mut Option<PendingRow>,
         output: &mut Output,
         offset: Option<&Offset>,
     ) -> Result<()> {
         let (table, limit) = (&layout.table, self.server.timeout);
         let needed = table.columns.iter().enumerate().filter(|(place, _)| table.needs(*place)).map(|(_, column)| quote(&column.name));
         let columns = Some(needed.collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty()).unwrap_or_else(|| "1".to_owned());
-        let own = self.settings.filter.own_query(&table.id);
+        let own = self.settings.filter.query_override(&table.id);
         let sql = own.map(str::to_owned).unwrap_or_else(|| format!("SELECT {columns} FROM {}", quoted(&table.id)));
         // A prepared statement returns numbers in binary. As text, a FLOAT would lose digits.
         let mut result = within(limit, self.server.connection().exec_iter(sql, ())).await?;
@@ -218,7 +218,7 @@ impl Snapshot {
                 cells.push(if table.key_columns.contains(&column) { as_in_binlog(value, kind) } else { cell(value, kind) });
             }
             let row = layout.row(cells, &mut output.events)?;
-            if let Some(mut before) = waiting.replace(Waiting { layout: layout.clone(), row, mark }) {
+            if let Some(mut before) = waiting.replace(PendingRow { layout: layout.clone(), row, mark }) {
                 if mark == Mark::FirstInTable && before.mark != Mark::First {
                     before.mark = Mark::LastInTable;
                 }
@@ -233,7 +233,7 @@ impl Snapshot {
     }
 }
 
-fn emit(start: &Start, Waiting { layout, row, mark }: Waiting, output: &mut Output) {
+fn emit(start: &StartPosition, PendingRow { layout, row, mark }: PendingRow, output: &mut Output) {
     let source = output.source(&layout.table.id.namespace, Some(&layout.table.id.name), Snapshot::provenance(start, mark));
     output.events.change(&layout.table, Change::Read(row), source, &mut output.records);
 }
@@ -281,7 +281,7 @@ fn lock_seconds(settings: &Settings) -> u64 {
 
 /// Stops the writers of the captured tables. Returns the session that has the lock, and whether
 /// that stops all commits.
-async fn lock(settings: &Settings, facts: &Facts, server: &mut Server) -> Result<(Option<Server>, bool)> {
+async fn lock(settings: &Settings, facts: &ServerInfo, server: &mut Server) -> Result<(Option<Server>, bool)> {
     let mode = settings.config.string("snapshot.locking.mode");
     // MariaDB reports each snapshot transaction's binlog position, so no lock is needed.
     if mode == "none" || facts.is_mariadb && mode != "extended" {
@@ -295,8 +295,8 @@ async fn lock(settings: &Settings, facts: &Facts, server: &mut Server) -> Result
     let tables: Vec<_> = server.captured_tables(settings, facts).await?.iter().map(|table| format!("{} READ", quoted(table))).collect();
     let statement = format!("LOCK TABLES {}", tables.join(", "));
     if !tables.is_empty() && session.try_query(&statement, DENIED).await?.is_none() {
-        let cure = "grant the user RELOAD or LOCK TABLES, or set snapshot.locking.mode=none";
-        return Err(ConnectError::config(format!("the snapshot cannot lock the tables: {cure}")));
+        let suggested_fix = "grant the user RELOAD or LOCK TABLES, or set snapshot.locking.mode=none";
+        return Err(ConnectError::config(format!("the snapshot cannot lock the tables: {suggested_fix}")));
     }
     Ok((Some(session), false))
 }

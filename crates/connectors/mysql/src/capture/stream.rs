@@ -10,23 +10,23 @@ use std::time::{Duration, Instant};
 use futures_util::future::{Either, select};
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_capture::{Change, Place, Snapshot, TableId};
-use ottla_wire::common::inert;
+use ottla_connector_capture::{Change, ChangePosition, Snapshot, TableId};
+use ottla_wire::common::escape;
 
-use super::binlog::{Decoded, Images, Opening, Operation, operation, row_bytes};
+use super::binlog::{Decoded, Images, GroupStart, Operation, operation, row_bytes};
 use super::cascades::Cascades;
 use super::config::{Settings, is_system};
 use super::ddl::{Parsed, Sql, Statement, parse};
-use super::dump::{Dump, Next, Purpose, Start, find_prepared};
+use super::dump::{Dump, Next, ReadMode, StartPosition, find_prepared};
 use super::gtid::Gtid;
-use super::incremental::{Incremental, Progress};
+use super::incremental::{Incremental, StreamPosition};
 use super::layout::{Layout, checked, described};
 use super::offset::Offset;
 use super::output::{Output, Provenance, events};
 use super::schemas::Schemas;
-use super::server::{Facts, Server};
+use super::server::{ServerInfo, Server};
 use super::transactions::{Action, MappedTable, Rows, Step};
-use super::unseen::Unseen;
+use super::unseen::UnloggedChanges;
 use super::watch::watch;
 
 /// How long a record may wait for its batch to fill while other tables keep the reader busy.
@@ -46,7 +46,7 @@ struct Transaction {
 
 pub(super) struct Stream<'a> {
     settings: Arc<Settings>,
-    facts: Arc<Facts>,
+    facts: Arc<ServerInfo>,
     schemas: Schemas,
     output: &'a mut Output,
     offset: Offset,
@@ -57,7 +57,7 @@ pub(super) struct Stream<'a> {
     transaction: Transaction,
     /// A table whose rows are left out has no layout.
     layouts: HashMap<TableId, (Arc<MappedTable>, Option<Arc<Layout>>)>,
-    unseen: Unseen,
+    unseen: UnloggedChanges,
     cascades: Arc<Cascades>,
     /// Whether the catalog has changed since `cascades` was built.
     has_stale_cascades: bool,
@@ -69,12 +69,12 @@ impl Stream<'_> {
     /// Returns only with an error, after it has handed over all that precedes the error.
     pub(super) async fn run(
         settings: &Arc<Settings>,
-        facts: &Arc<Facts>,
+        facts: &Arc<ServerInfo>,
         schemas: Schemas,
-        start: Start,
+        start: StartPosition,
         output: &mut Output,
     ) -> Result<()> {
-        let mut dump = Dump::open(settings, facts, &start, Purpose::Follow).await?;
+        let mut dump = Dump::open(settings, facts, &start, ReadMode::Follow).await?;
         tracing::info!("reading the binlog of {} from {}", settings.options, start.offset);
         let mut stream = Stream {
             settings: settings.clone(),
@@ -86,7 +86,7 @@ impl Stream<'_> {
             file: Default::default(),
             transaction: Transaction::default(),
             layouts: HashMap::new(),
-            unseen: Unseen::new(settings, facts.variable("explicit_defaults_for_timestamp") == "OFF"),
+            unseen: UnloggedChanges::new(settings, facts.variable("explicit_defaults_for_timestamp") == "OFF"),
             cascades: Arc::default(),
             has_stale_cascades: true,
             action: None,
@@ -103,7 +103,7 @@ impl Stream<'_> {
         let mut flushed = Instant::now();
         let mut incremental = Incremental::new(&self.settings, &self.facts, self.output);
         loop {
-            let progress = Progress { offset: &self.offset, place: dump.place(), is_seeking: self.is_seeking };
+            let progress = StreamPosition { offset: &self.offset, place: dump.place(), is_seeking: self.is_seeking };
             incremental.step(progress, &self.schemas.catalog, self.output).await?;
             let may_flush = match incremental.next(dump, self.output).await? {
                 Next::Step(step) => {
@@ -187,8 +187,8 @@ impl Stream<'_> {
 
     async fn step(&mut self, step: Step, dump: &mut Dump) -> Result<()> {
         match &mut self.output.events.place {
-            Place::Binlog(file, pos) if Arc::ptr_eq(file, &self.file.0) => *pos = step.pos,
-            place => *place = Place::Binlog(self.file.0.clone(), step.pos),
+            ChangePosition::Binlog(file, pos) if Arc::ptr_eq(file, &self.file.0) => *pos = step.pos,
+            place => *place = ChangePosition::Binlog(self.file.0.clone(), step.pos),
         }
         match &step.action {
             Action::File(name) => {
@@ -242,7 +242,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    fn open(&mut self, opening: &Opening, step: &Step) {
+    fn open(&mut self, opening: &GroupStart, step: &Step) {
         let is_known = self.offset.gtids.as_ref().zip(opening.gtid.as_ref()).is_some_and(|(gtids, gtid)| gtids.surely_has(gtid));
         let gtid = opening.gtid.clone().map(|gtid| {
             let text = gtid.to_string();
@@ -276,9 +276,9 @@ impl Stream<'_> {
     }
 
     /// Fails, unless the mode in `key` allows to go on.
-    fn tolerate(&self, key: &str, problem: &str, cure: &str) -> Result<()> {
+    fn tolerate(&self, key: &str, problem: &str, suggested_fix: &str) -> Result<()> {
         if self.settings.config.string(key) == "fail" {
-            return Err(ConnectError::failed(inert::line(&format!("{problem}. {cure}, or set {key}=warn to go on without it"))));
+            return Err(ConnectError::failed(escape::line(&format!("{problem}. {suggested_fix}, or set {key}=warn to go on without it"))));
         }
         Ok(())
     }
@@ -288,10 +288,10 @@ impl Stream<'_> {
         self.unseen.lose_track();
         let events = &self.output.events;
         events.record(&match table {
-            Some(table) => Discrepancy::new(kind, table, problem, events.refill(table)),
+            Some(table) => Discrepancy::new(kind, table, problem, events.refill_advice(table)),
             None => {
-                let cure = "empty the copy of each table that it may concern, and read that again with ottla connect snapshot";
-                Discrepancy::new(kind, self.settings.config.string("topic.prefix"), problem, cure)
+                let suggested_fix = "empty the copy of each table that it may concern, and read that again with ottla connect snapshot";
+                Discrepancy::new(kind, self.settings.config.string("topic.prefix"), problem, suggested_fix)
             }
         });
     }
@@ -322,7 +322,7 @@ impl Stream<'_> {
             Ok(Statement::Write(tables)) => self.write(tables, step)?,
             Ok(Statement::Truncate(id)) if self.settings.captures(id)? && self.is_new(step) => self.truncate(id, step).await?,
             Ok(Statement::Truncate(_)) => {}
-            Ok(statement) if statement.is_doubtful() => {
+            Ok(statement) if statement.may_be_noop() => {
                 match self.schemas.settle(&self.offset, sql, statement, &self.output.events).await? {
                     Some(sql) => {
                         let certain = parse(&sql, self.facts.folds, self.facts.is_mariadb).map_err(ConnectError::failed)?;
@@ -392,11 +392,11 @@ impl Stream<'_> {
             self.schemas.ask(vec![id.clone()], &self.offset, &self.output.events).await?;
             self.has_stale_cascades = true;
         } else if !map.has_names {
-            self.schemas.saw_number(id, *number);
+            self.schemas.record_table_id(id, *number);
             self.check_suspects().await?;
         }
         let known = self.schemas.catalog.table(id);
-        let cure = match known {
+        let suggested_fix = match known {
             Ok(_) => "If it was changed without the binlog, start once with snapshot.mode=recovery",
             Err(_) => "The server cannot tell either, so remove the connector's offset to take a new snapshot",
         };
@@ -409,7 +409,7 @@ impl Stream<'_> {
             Ok(definition) => Ok(Some(Arc::new(Layout::new(id, &definition, self.output.forms, &mut self.output.events)?))),
             Err(reason) => {
                 let problem = format!("the columns of {id} at {}:{} are unknown: {reason}", self.file.0, step.pos);
-                self.tolerate(UNKNOWN_TABLE, &problem, cure)?;
+                self.tolerate(UNKNOWN_TABLE, &problem, suggested_fix)?;
                 self.miss("skipped-change", Some(id), format!("its rows are skipped, because its columns are unknown: {reason}"));
                 Ok(None)
             }

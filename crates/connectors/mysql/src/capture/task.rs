@@ -12,19 +12,19 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::JoinHandle;
 
 use super::config::Settings;
-use super::dump::Start;
+use super::dump::StartPosition;
 use super::offset::Offset;
 use super::output::Output;
 use super::resume::locate;
 use super::schemas::Schemas;
-use super::server::{Facts, Server};
+use super::server::{ServerInfo, Server};
 use super::snapshot::Snapshot;
 use super::stream::Stream;
 use super::watch::note_unlogged;
 
 const POLL_WAIT: Duration = Duration::from_millis(400);
 /// A connection that lasts this long counts as successful, even without any change.
-const WORKED: Duration = Duration::from_secs(10);
+const STABLE_AFTER: Duration = Duration::from_secs(10);
 
 pub(super) struct Task {
     batches: Receiver<Result<SourceBatch>>,
@@ -84,7 +84,7 @@ impl Reader {
                 ErrorKind::Config => return drop(sender.send(Err(error)).await),
                 _ => return drop(sender.send(Err(ConnectError::failed(error))).await),
             };
-            let has_worked = self.output.offset != before || self.is_streaming && began.elapsed() > WORKED;
+            let has_worked = self.output.offset != before || self.is_streaming && began.elapsed() > STABLE_AFTER;
             if has_worked && !self.is_in_snapshot && self.settings.config.boolean("connect.keep.alive") {
                 self.settings.context.warn(&format!("{error}; connecting again"));
             } else if sender.send(Err(error)).await.is_err() || sender.reserve().await.is_err() {
@@ -122,8 +122,8 @@ impl Reader {
                 Err(reason) => {
                     let problem = format!("the server {} cannot continue at {offset}: {reason}", settings.options);
                     if mode != "when_needed" && !offset.is_in_snapshot {
-                        let cure = "Set snapshot.mode=when_needed, or remove the connector's offset, to take a new snapshot";
-                        return Err(ConnectError::failed(format!("{problem}. {cure}")));
+                        let suggested_fix = "Set snapshot.mode=when_needed, or remove the connector's offset, to take a new snapshot";
+                        return Err(ConnectError::failed(format!("{problem}. {suggested_fix}")));
                     }
                     settings.context.warn(&format!("{problem}. A new snapshot follows"));
                 }
@@ -145,18 +145,18 @@ impl Reader {
     }
 
     /// Records in the ledger that a new snapshot replaces the binlog after the stored offset.
-    async fn note_skipped_binlog(&self, facts: &Facts, server: &mut Server) -> Result<()> {
+    async fn note_skipped_binlog(&self, facts: &ServerInfo, server: &mut Server) -> Result<()> {
         let tables = server.captured_tables(&self.settings, facts).await?;
         let problem = "a new snapshot has replaced a part of the binlog, so rows that were deleted meanwhile have no events";
         for table in &tables {
-            self.output.events.note(&Discrepancy::new("missed-deletes", table, problem, self.output.events.refill(table)));
+            self.output.events.note(&Discrepancy::new("missed-deletes", table, problem, self.output.events.refill_advice(table)));
         }
         Ok(())
     }
 
     /// After an `interrupted` snapshot, streaming starts at that snapshot's position. Otherwise a
     /// row that it emitted and that was deleted since would stay in the topic.
-    async fn snapshot(&mut self, facts: &Arc<Facts>, interrupted: Option<(Schemas, Start)>) -> Result<(Schemas, Start)> {
+    async fn snapshot(&mut self, facts: &Arc<ServerInfo>, interrupted: Option<(Schemas, StartPosition)>) -> Result<(Schemas, StartPosition)> {
         let (mut schemas, start) = match interrupted {
             Some((schemas, start)) => (schemas, Some(start)),
             None => (Schemas::open(&self.settings, facts, None).await?, None),

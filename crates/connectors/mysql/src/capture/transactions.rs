@@ -15,12 +15,12 @@ use mysql_async::binlog::events::Event;
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_capture::TableId;
 
-use super::binlog::{Content, Decoded, Opening, Query, TableMap, content, table_name, table_number};
+use super::binlog::{Content, Decoded, GroupStart, Query, TableMap, content, table_name, table_number};
 use super::cascades::{Cascade, Cascades};
 use super::charset::Charset;
 use super::config::Settings;
-use super::ddl::{Outcome, Parsed, Sql, Statement, parse};
-use super::server::Facts;
+use super::ddl::{CreateOutcome, Parsed, Sql, Statement, parse};
+use super::server::ServerInfo;
 
 /// The maximum bytes of events buffered for one transaction.
 const MAX_HELD: usize = 128 << 20;
@@ -50,7 +50,7 @@ pub(super) enum Action {
     /// A file continues at `pos`. The step's time is that of its creation.
     File(String),
     /// A transaction or a single statement follows.
-    Open(Opening),
+    Open(GroupStart),
     /// Holds the session's thread id.
     Begin(Option<u32>),
     Statement(Box<(Sql, Parsed<Statement>)>),
@@ -74,7 +74,7 @@ pub(super) struct Step {
 }
 
 #[derive(Default)]
-struct Open {
+struct OpenTransaction {
     is_begun: bool,
     is_void: bool,
     /// Whether its steps wait because it may end with ROLLBACK.
@@ -93,16 +93,16 @@ struct Open {
     cascades: Vec<Cascade>,
 }
 
-impl Open {
+impl OpenTransaction {
     /// Returns the buffer limit in bytes, or `None` if steps are not buffered.
-    fn room(&self) -> Option<usize> {
+    fn buffer_limit(&self) -> Option<usize> {
         if self.xid.is_some() || !self.savepoints.is_empty() { Some(MAX_HELD) } else { self.is_undecided.then_some(MAX_UNDECIDED) }
     }
 }
 
 pub(super) struct Transactions {
     settings: Arc<Settings>,
-    facts: Arc<Facts>,
+    facts: Arc<ServerInfo>,
     /// Whether the caller wants the rows, or only the statements.
     wants_rows: bool,
     cascades: Arc<Cascades>,
@@ -114,14 +114,14 @@ pub(super) struct Transactions {
     /// The time and the server of the current event.
     stamp: (u32, u32),
     index: u64,
-    open: Option<Open>,
+    open: Option<OpenTransaction>,
     /// The rows of each prepared XA transaction.
     pub(super) prepared: HashMap<String, Vec<Step>>,
     pub(super) steps: VecDeque<Step>,
 }
 
 impl Transactions {
-    pub(super) fn new(settings: Arc<Settings>, facts: Arc<Facts>, wants_rows: bool) -> Transactions {
+    pub(super) fn new(settings: Arc<Settings>, facts: Arc<ServerInfo>, wants_rows: bool) -> Transactions {
         let (maps, prepared, steps) = Default::default();
         Transactions {
             settings,
@@ -203,7 +203,7 @@ impl Transactions {
     fn pass(&mut self, action: Action) {
         let step = self.step(action);
         match &mut self.open {
-            Some(open) if open.room().is_some() => open.held.push(step),
+            Some(open) if open.buffer_limit().is_some() => open.held.push(step),
             open => {
                 if let (Some(open), Action::Rows(_)) = (open, &step.action) {
                     open.last_released = Some(step.index);
@@ -220,7 +220,7 @@ impl Transactions {
         }
     }
 
-    fn open(&mut self, opening: Opening) {
+    fn open(&mut self, opening: GroupStart) {
         self.abandon();
         if self.maps.len() > MAX_MAPS {
             self.maps.clear();
@@ -228,7 +228,7 @@ impl Transactions {
         let (begins, is_xa, is_void) = (opening.begins, opening.is_xa, opening.is_void);
         self.index = 0;
         self.pass(Action::Open(opening));
-        self.open = Some(Open { is_void, ..Open::default() });
+        self.open = Some(OpenTransaction { is_void, ..OpenTransaction::default() });
         if begins {
             self.begin(None, is_xa);
         }
@@ -268,7 +268,7 @@ impl Transactions {
     fn query(&mut self, query: Query) {
         // Old servers have no event before BEGIN, and Debezium's offsets point behind it.
         if self.open.is_none() {
-            self.open(Opening::default());
+            self.open(GroupStart::default());
         }
         let charset = |place: usize| query.collations.and_then(|numbers| self.facts.charsets.get(&numbers[place]));
         let text = charset(0).and_then(|name| Charset::named(name)).unwrap_or(Charset::Utf8).decode(&query.text);
@@ -288,7 +288,7 @@ impl Transactions {
             charset: charset(1).cloned(),
             may_copy_temporary,
             time_zone: query.time_zone.filter(|zone| !is_utc(zone)),
-            outcome: if is_certain { Outcome::Made } else { Outcome::Doubtful },
+            outcome: if is_certain { CreateOutcome::Made } else { CreateOutcome::Uncertain },
             is_shown: false,
         };
         let xid = |verb: &str| sql.text.strip_prefix(verb).map(str::to_owned);
@@ -316,7 +316,7 @@ impl Transactions {
             let mut statement = parse(&sql, self.facts.folds, self.facts.is_mariadb);
             // MariaDB does not log a CREATE TABLE for a table that already exists.
             if let (true, Ok(Statement::CreateTable { condition: Some(outcome), .. })) = (self.facts.is_mariadb, &mut statement) {
-                (*outcome, sql.outcome) = (Outcome::Made, Outcome::Made);
+                (*outcome, sql.outcome) = (CreateOutcome::Made, CreateOutcome::Made);
             }
             match statement {
                 _ if open.is_void => {}
@@ -363,13 +363,13 @@ impl Transactions {
             return Ok(());
         };
         let Some(table) = table.clone() else { return Ok(()) };
-        let mut cascades = self.cascades.set_off(&table.id, &table.map, event.header().event_type_raw(), event.data());
+        let mut cascades = self.cascades.triggered_by(&table.id, &table.map, event.header().event_type_raw(), event.data());
         cascades.retain(|cascade| !open.cascades.contains(cascade));
         open.cascades.extend(cascades.iter().cloned());
         cascades.into_iter().for_each(|cascade| self.pass(Action::Cascade(cascade)));
         let Some(open) = self.open.as_mut().filter(|_| table.is_captured) else { return Ok(()) };
         let rows = Rows { table, event_type: event.header().event_type_raw(), event: event.data().to_vec(), query: open.query.clone() };
-        if open.room().is_some() {
+        if open.buffer_limit().is_some() {
             open.held_bytes += rows.event.len() + size_of::<Step>();
         }
         if open.held_bytes > MAX_HELD && open.xid.is_some() {
@@ -380,7 +380,7 @@ impl Transactions {
         }
         self.pass(Action::Rows(rows));
         // Logged rollbacks are rare, so release these rows. A later rollback is reported as a gap.
-        if let Some(open) = self.open.as_mut().filter(|open| open.room().is_some_and(|room| open.held_bytes > room)) {
+        if let Some(open) = self.open.as_mut().filter(|open| open.buffer_limit().is_some_and(|buffer_limit| open.held_bytes > buffer_limit)) {
             (open.last_released, open.held_bytes, open.is_undecided) = (Some(self.index), 0, false);
             self.steps.extend(open.held.drain(..));
         }

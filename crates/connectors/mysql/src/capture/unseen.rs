@@ -11,13 +11,13 @@ use ottla_connector_capture::{Events, TableId};
 
 use super::catalog::Catalog;
 use super::config::Settings;
-use super::ddl::{Body, Changes, Parsed, Statement, Trade};
+use super::ddl::{Body, Changes, Parsed, Statement, PartitionMove};
 use super::definition::{ColumnDefinition, Kind, TableDefinition, has_name, same_name};
 use super::rewrites::keeps_values;
-use super::values::{Converter, Forms};
+use super::values::{Converter, ValueModes};
 
 /// Tracks what the reader knows of captured tables. A new reader knows less, so reports more.
-pub(super) struct Unseen {
+pub(super) struct UnloggedChanges {
     settings: Arc<Settings>,
     /// Whether the server gives TIMESTAMP columns an implicit NOT NULL and default.
     has_implicit_defaults: bool,
@@ -29,16 +29,16 @@ pub(super) struct Unseen {
 
 /// Collects the discrepancies of one statement.
 struct Findings<'a> {
-    unseen: &'a Unseen,
+    unseen: &'a UnloggedChanges,
     /// The tables before the statement.
     catalog: &'a Catalog,
     events: &'a Events,
     found: Vec<Discrepancy>,
 }
 
-impl Unseen {
-    pub(super) fn new(settings: &Arc<Settings>, has_implicit_defaults: bool) -> Unseen {
-        Unseen { settings: settings.clone(), has_implicit_defaults, empty: HashSet::new(), announced: HashSet::new() }
+impl UnloggedChanges {
+    pub(super) fn new(settings: &Arc<Settings>, has_implicit_defaults: bool) -> UnloggedChanges {
+        UnloggedChanges { settings: settings.clone(), has_implicit_defaults, empty: HashSet::new(), announced: HashSet::new() }
     }
 
     pub(super) fn may_have_rows(&self, table: &TableId) -> bool {
@@ -66,12 +66,12 @@ impl Unseen {
 
     fn follow(&mut self, statement: &Statement, catalog: &Catalog) -> Result<()> {
         match statement {
-            Statement::CreateTable { .. } if statement.is_doubtful() => {}
+            Statement::CreateTable { .. } if statement.may_be_noop() => {}
             Statement::CreateTable { table, body: Body::Changes(_) | Body::Like(_), .. } if self.settings.captures(table)? => {
                 self.empty.insert(table.clone());
             }
             Statement::AlterTable { table, changes: Ok(changes), new_name, .. } if changes.moves_rows.is_none() => {
-                let is_added = |name: &str| catalog.table(table).is_ok_and(|old| old.place_of(name).is_none());
+                let is_added = |name: &str| catalog.table(table).is_ok_and(|old| old.column_index(name).is_none());
                 if changes.columns.iter().any(|new| is_added(&new.column.name)) {
                     self.announced.remove(table);
                 }
@@ -115,7 +115,7 @@ impl Findings<'_> {
 
     fn statement(&mut self, statement: &Statement) -> Result<()> {
         match statement {
-            Statement::CreateTable { .. } if statement.is_doubtful() => Ok(()),
+            Statement::CreateTable { .. } if statement.may_be_noop() => Ok(()),
             Statement::CreateTable { table, body, condition } => {
                 self.replaced(table, condition.is_none() && self.had_rows(table), matches!(body, Body::Query))
             }
@@ -128,7 +128,7 @@ impl Findings<'_> {
             Statement::AlterTable { table, is_conditional: true, new_name: None, .. } if !self.catalog.has_table(table) => Ok(()),
             Statement::AlterTable { table, changes, new_name, partner, .. } => {
                 if let Some((trade, partner)) = partner {
-                    self.replaced(partner, *trade != Trade::Made && self.unseen.may_have_rows(partner), *trade != Trade::Absorbed)?;
+                    self.replaced(partner, *trade != PartitionMove::Made && self.unseen.may_have_rows(partner), *trade != PartitionMove::Absorbed)?;
                 }
                 match new_name {
                     Some(new_name) if new_name != table => self.renamed([(table, new_name)].into_iter()),
@@ -142,17 +142,17 @@ impl Findings<'_> {
 
     /// Reports that all rows under a name have gone, or that others have come, or both.
     fn replaced(&mut self, table: &TableId, loses_rows: bool, gains_rows: bool) -> Result<()> {
-        let (kind, problem, cure) = match (loses_rows, gains_rows) {
+        let (kind, problem, suggested_fix) = match (loses_rows, gains_rows) {
             _ if !self.captures(table)? => return Ok(()),
             (false, false) => return Ok(()),
             (true, false) => {
-                let cure = format!("drop the copy, or if the table is back, {}", self.events.refill(table));
-                ("dropped-table", "the table was dropped or renamed, and no event deletes its rows", cure)
+                let suggested_fix = format!("drop the copy, or if the table is back, {}", self.events.refill_advice(table));
+                ("dropped-table", "the table was dropped or renamed, and no event deletes its rows", suggested_fix)
             }
             (false, true) => ("unread-table", "the table came with rows that have no events", self.events.read_again(table)),
-            (true, true) => ("replaced-table", "another table's rows took the place of its own without events", self.events.refill(table)),
+            (true, true) => ("replaced-table", "another table's rows took the place of its own without events", self.events.refill_advice(table)),
         };
-        self.found.push(Discrepancy::new(kind, table, problem, cure));
+        self.found.push(Discrepancy::new(kind, table, problem, suggested_fix));
         Ok(())
     }
 
@@ -174,7 +174,7 @@ impl Findings<'_> {
     fn altered(&mut self, table: &TableId, changes: &Parsed<Box<Changes>>) -> Result<()> {
         if let Some(clause) = changes.as_ref().ok().and_then(|changes| changes.moves_rows) {
             let problem = format!("{clause} may have removed or added rows without events");
-            self.found.push(Discrepancy::new("moved-rows", table, problem, self.events.refill(table)));
+            self.found.push(Discrepancy::new("moved-rows", table, problem, self.events.refill_advice(table)));
         }
         if !self.unseen.may_have_rows(table) {
             return Ok(());
@@ -185,7 +185,7 @@ impl Findings<'_> {
             (_, Ok(changes)) if changes.columns.is_empty() && changes.renamed.is_empty() && changes.converted.is_none() => {}
             _ => {
                 let problem = "an ALTER TABLE whose result is unknown may have changed rows without events";
-                self.found.push(Discrepancy::new("unknown-alteration", table, problem, self.events.refill(table)));
+                self.found.push(Discrepancy::new("unknown-alteration", table, problem, self.events.refill_advice(table)));
             }
         }
         Ok(())
@@ -221,8 +221,8 @@ impl Findings<'_> {
         }
         if changes_keys {
             let problem = "its key has changed, so later events may not find the rows that came under the old one";
-            let cure = format!("give the copy the same key, {}", self.events.refill(table));
-            self.found.push(Discrepancy::new("changed-key", table, problem, cure));
+            let suggested_fix = format!("give the copy the same key, {}", self.events.refill_advice(table));
+            self.found.push(Discrepancy::new("changed-key", table, problem, suggested_fix));
         }
         Ok(())
     }
@@ -249,13 +249,13 @@ impl Findings<'_> {
     }
 
     fn added_column(&self, old: &TableDefinition, new: &ColumnDefinition) -> Option<Problem> {
-        if old.place_of(&new.name).is_some() || has_name(&old.former_columns, &new.name) {
+        if old.column_index(&new.name).is_some() || has_name(&old.former_columns, &new.name) {
             return Some(REUSED);
         }
         let is_told = match new.default {
             _ if new.is_generated || new.is_auto_increment => false,
             None => new.is_optional && !(new.kind == Kind::Timestamp && self.unseen.has_implicit_defaults),
-            Some(_) => Converter::new(new.clone(), Forms::new(&self.unseen.settings.config)).exact_default().is_some(),
+            Some(_) => Converter::new(new.clone(), ValueModes::new(&self.unseen.settings.config)).exact_default().is_some(),
         };
         (!is_told).then_some(FILLED)
     }

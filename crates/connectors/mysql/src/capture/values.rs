@@ -24,16 +24,16 @@ const EPOCH: Moment = Moment { year: 1970, month: 1, day: 1, micros: 0 };
 
 /// The config settings that control value conversion.
 #[derive(Clone, Copy)]
-pub(super) struct Forms {
+pub(super) struct ValueModes {
     modes: Modes,
     is_bigint_precise: bool,
     adjusts_years: bool,
 }
 
-impl Forms {
-    pub(super) fn new(config: &Config) -> Forms {
+impl ValueModes {
+    pub(super) fn new(config: &Config) -> ValueModes {
         let is_bigint_precise = config.string("bigint.unsigned.handling.mode") == "precise";
-        Forms { modes: Modes::new(config), is_bigint_precise, adjusts_years: config.boolean("enable.time.adjuster") }
+        ValueModes { modes: Modes::new(config), is_bigint_precise, adjusts_years: config.boolean("enable.time.adjuster") }
     }
 }
 
@@ -42,14 +42,14 @@ pub(super) struct Converter {
     pub(super) schema: SchemaRef,
     /// It is absent if the column's character set is not supported.
     pub(super) charset: Option<Charset>,
-    forms: Forms,
+    forms: ValueModes,
 }
 
 fn digits(column: &ColumnDefinition) -> u8 {
     column.length.unwrap_or(0).min(6) as u8
 }
 
-fn schema(column: &ColumnDefinition, forms: Forms) -> Schema {
+fn schema(column: &ColumnDefinition, forms: ValueModes) -> Schema {
     let (Modes { decimal, time, binary }, length) = (forms.modes, i64::from(column.length.unwrap_or(0)));
     let allowed = || column.labels.iter().map(|label| label.replace(',', "\\,")).collect::<Vec<_>>().join(",");
     Schema::new(match (column.kind, column.is_unsigned) {
@@ -80,7 +80,7 @@ fn schema(column: &ColumnDefinition, forms: Forms) -> Schema {
 }
 
 impl Converter {
-    pub(super) fn new(column: ColumnDefinition, forms: Forms) -> Converter {
+    pub(super) fn new(column: ColumnDefinition, forms: ValueModes) -> Converter {
         let schema = schema(&column, forms).with_optional(column.is_optional);
         let charset = column.charset.as_deref().map_or(Some(Charset::Utf8), Charset::named);
         let mut converter = Converter { schema: schema.clone().into(), column, charset, forms };

@@ -9,12 +9,12 @@ use ottla_connector_capture::Events;
 
 use super::config::Settings;
 use super::ddl::folded;
-use super::server::{Facts, Server};
+use super::server::{ServerInfo, Server};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Repeats the checks forever. The reader itself notices a server that does not answer.
-pub(super) async fn watch(settings: &Settings, facts: &Facts, mut events: Events) -> Infallible {
+pub(super) async fn watch(settings: &Settings, facts: &ServerInfo, mut events: Events) -> Infallible {
     loop {
         tokio::time::sleep(INTERVAL).await;
         if let Err(error) = check(settings, facts, &mut events).await {
@@ -23,7 +23,7 @@ pub(super) async fn watch(settings: &Settings, facts: &Facts, mut events: Events
     }
 }
 
-async fn check(settings: &Settings, facts: &Facts, events: &mut Events) -> Result<()> {
+async fn check(settings: &Settings, facts: &ServerInfo, events: &mut Events) -> Result<()> {
     let mut server = Server::connect(settings).await?;
     server.timeout = settings.options.connect_timeout;
     let facts = facts.with_variables(server.variables().await?);
@@ -37,7 +37,7 @@ async fn check(settings: &Settings, facts: &Facts, events: &mut Events) -> Resul
 }
 
 /// Reports the tables that can be snapshotted but whose changes are not in the binlog.
-pub(super) async fn note_unlogged(settings: &Settings, facts: &Facts, server: &mut Server, events: &Events) -> Result<()> {
+pub(super) async fn note_unlogged(settings: &Settings, facts: &ServerInfo, server: &mut Server, events: &Events) -> Result<()> {
     let logs_updates = ["log_slave_updates", "log_replica_updates"].iter().all(|name| facts.variable(name) != "OFF");
     let lacks_updates = !logs_updates && is_replica(facts, server).await?;
     let row = server.status(facts).await?.pop().unwrap_or_default();
@@ -53,14 +53,14 @@ pub(super) async fn note_unlogged(settings: &Settings, facts: &Facts, server: &m
             (true, true) => ("the binlog lacks the changes that the server gets as a replica", "with --log-slave-updates"),
             (true, false) => continue,
         };
-        let cure = format!("restart the server {option}, {}", events.refill(&table));
-        events.note(&Discrepancy::new("unlogged-table", &table, problem, cure));
+        let suggested_fix = format!("restart the server {option}, {}", events.refill_advice(&table));
+        events.note(&Discrepancy::new("unlogged-table", &table, problem, suggested_fix));
     }
     Ok(())
 }
 
 /// Falls back to `read_only` if the user may not query the replica status.
-async fn is_replica(facts: &Facts, server: &mut Server) -> Result<bool> {
+async fn is_replica(facts: &ServerInfo, server: &mut Server) -> Result<bool> {
     const UNKNOWN_OR_DENIED: &[u16] = &[1064, 1227];
     if facts.variable("read_only") == "ON" {
         return Ok(true);

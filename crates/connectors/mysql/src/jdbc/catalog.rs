@@ -4,7 +4,7 @@ use mysql_async::consts::{ColumnFlags, ColumnType};
 use ottla_connector_jdbc::{Column, Dialect, SqlType, Table, TableEntry, TableId, TableKind};
 
 /// A row of these queries, in which a null is empty.
-pub(super) type Texts = Vec<String>;
+pub(super) type TextRow = Vec<String>;
 
 /// The character set of bytes that are not text.
 const BINARY: u16 = 63;
@@ -13,7 +13,7 @@ pub(super) const TABLES: &str = "
     SELECT table_schema, table_name, table_type, table_schema <> DATABASE() FROM information_schema.tables
     WHERE table_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') AND table_type <> 'SEQUENCE'";
 
-fn field(row: &Texts, at: usize) -> &str {
+fn field(row: &TextRow, at: usize) -> &str {
     row.get(at).map_or("", String::as_str)
 }
 
@@ -21,13 +21,13 @@ fn kind(words: &str) -> TableKind {
     if words == "VIEW" { TableKind::View } else { TableKind::Table }
 }
 
-pub(super) fn entry(row: &Texts) -> TableEntry {
+pub(super) fn entry(row: &TextRow) -> TableEntry {
     let id = TableId::new(Some(field(row, 0)), field(row, 1));
     TableEntry { id, kind: kind(field(row, 2)), catalog: field(row, 0).to_owned(), is_elsewhere: field(row, 3) == "1" }
 }
 
 /// Returns the queries whose rows [`table`] reads.
-pub(super) fn describing(id: &TableId) -> [String; 3] {
+pub(super) fn describe_queries(id: &TableId) -> [String; 3] {
     let database = id.qualifier().map_or_else(|| "DATABASE()".to_owned(), |name| Dialect::Mysql.string(name));
     let condition = format!("table_schema = {database} AND table_name = {}", Dialect::Mysql.string(id.name()));
     [
@@ -48,7 +48,7 @@ pub(super) fn describing(id: &TableId) -> [String; 3] {
     ]
 }
 
-pub(super) fn table([tables, columns, indexes]: [Vec<Texts>; 3]) -> Option<Table> {
+pub(super) fn table([tables, columns, indexes]: [Vec<TextRow>; 3]) -> Option<Table> {
     let table = tables.first()?;
     let kind = kind(field(table, 0));
     let keys = indexes.chunk_by(|one, next| field(one, 0) == field(next, 0));
@@ -61,7 +61,7 @@ pub(super) fn table([tables, columns, indexes]: [Vec<Texts>; 3]) -> Option<Table
     })
 }
 
-fn column(row: &Texts) -> Column {
+fn column(row: &TextRow) -> Column {
     let limits = field(row, 3).parse().ok().zip(field(row, 4).parse().ok());
     let digits = field(row, 5).parse().unwrap_or(0);
     let ty = match field(row, 1) {

@@ -8,9 +8,9 @@ use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable;
 use mysql_async::{BinaryProtocol, Conn, Error, Params, QueryResult, Value};
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, Login, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
+use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, ConnectOptions, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
 
-use self::catalog::Texts;
+use self::catalog::TextRow;
 use crate::connection::{classify, code};
 
 /// The session rejects values instead of truncating them, stores a key of 0 as 0, allows zero
@@ -27,11 +27,11 @@ impl Driver for MysqlDriver {
         Dialect::Mysql
     }
 
-    fn check(&self, login: &Login) -> Result<(), String> {
+    fn check(&self, login: &ConnectOptions) -> Result<(), String> {
         url::options(&login.url).map(drop)
     }
 
-    async fn connect(&self, login: &Login) -> Result<Box<dyn Session>> {
+    async fn connect(&self, login: &ConnectOptions) -> Result<Box<dyn Session>> {
         let (mut options, nulls_zero_dates) = url::options(&login.url).map_err(ConnectError::config)?;
         // A server that waits for a lock does not notice that its client has left.
         let seconds = (login.limit.as_secs() * 9 / 10).max(1);
@@ -49,7 +49,7 @@ struct MysqlSession {
 }
 
 impl MysqlSession {
-    async fn texts(&mut self, sql: &str) -> Result<Vec<Texts>> {
+    async fn texts(&mut self, sql: &str) -> Result<Vec<TextRow>> {
         let rows: Vec<mysql_async::Row> = self.connection.query(sql).await.map_err(failure)?;
         let text = |value| if let Value::Bytes(bytes) = value { String::from_utf8_lossy(&bytes).into_owned() } else { String::new() };
         Ok(rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect())
@@ -115,7 +115,7 @@ impl Session for MysqlSession {
     }
 
     async fn describe(&mut self, id: &TableId) -> Result<Option<Table>> {
-        let [tables, columns, indexes] = catalog::describing(id);
+        let [tables, columns, indexes] = catalog::describe_queries(id);
         Ok(catalog::table([self.texts(&tables).await?, self.texts(&columns).await?, self.texts(&indexes).await?]))
     }
 }

@@ -10,7 +10,7 @@ use ottla_connect_api::{JsonMap, Result};
 use ottla_connector_capture::{Selection, TableId};
 use serde_json::{Value as Json, json};
 
-use super::catalog::{KEY_INDEX, Listed};
+use super::catalog::{KEY_INDEX, PgTable};
 use super::config::Settings;
 use super::coverage::Coverage;
 use super::session::Session;
@@ -36,13 +36,13 @@ pub(super) struct Baseline {
     pub(super) lists: u16,
     pub(super) publication: (i64, i64),
     /// The tables that hold captured rows themselves.
-    pub(super) tables: BTreeMap<i64, Known>,
+    pub(super) tables: BTreeMap<i64, TableState>,
     /// A digest of each label of each enum.
     pub(super) enums: BTreeMap<i64, Vec<i64>>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Known {
+pub(super) struct TableState {
     /// The table under whose name the rows are captured, and that name.
     pub(super) carrier: i64,
     pub(super) name: TableId,
@@ -56,13 +56,13 @@ pub(super) struct Known {
     pub(super) key: i64,
     pub(super) shape: i64,
     /// Indexed by column number, including dropped columns.
-    pub(super) columns: Vec<KnownColumn>,
+    pub(super) columns: Vec<ColumnState>,
     /// The names that its columns have had. A copy may still have values under them.
     pub(super) former: Vec<u16>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct KnownColumn {
+pub(super) struct ColumnState {
     /// A digest of the name, or 0 for a dropped column.
     pub(super) name: u16,
     /// The low bits of the transaction that has altered it last.
@@ -74,13 +74,13 @@ pub(super) struct KnownColumn {
 }
 
 #[derive(Default)]
-pub(super) struct Details {
+pub(super) struct TableDetails {
     /// The transaction that has created the table.
-    pub(super) birth: i64,
-    pub(super) columns: Vec<Detail>,
+    pub(super) created_xid: i64,
+    pub(super) columns: Vec<ColumnDetail>,
 }
 
-pub(super) struct Detail {
+pub(super) struct ColumnDetail {
     pub(super) name: String,
     pub(super) is_dropped: bool,
     pub(super) is_key: bool,
@@ -97,10 +97,10 @@ impl Baseline {
         settings: &Settings,
         coverage: &Coverage,
         before: Option<&Baseline>,
-    ) -> Result<(Baseline, HashMap<i64, Details>)> {
+    ) -> Result<(Baseline, HashMap<i64, TableDetails>)> {
         let lists = LISTS.map(|key| settings.config.string(key)).join("\n");
         let mut now = Baseline { lists: digest(&lists), publication: coverage.publication.version, ..Baseline::default() };
-        now.tables = coverage.leaves().filter_map(|leaf| Some((leaf.oid, Known::new(coverage, leaf)?))).collect();
+        now.tables = coverage.leaves().filter_map(|leaf| Some((leaf.oid, TableState::new(coverage, leaf)?))).collect();
         let digests = format!(
             "SELECT t, (SELECT hashtext(indkey::text) FROM pg_index WHERE indrelid = t AND {KEY_INDEX}),
                (SELECT sum(hashtext(concat(attnum, ' ', xmin))) FROM pg_attribute WHERE attrelid = t AND attnum > 0)
@@ -149,7 +149,7 @@ impl Baseline {
         for (key, value) in offset {
             match key.split_once(' ') {
                 Some(("enum", oid)) => drop(baseline.enums.insert(oid.parse().ok()?, serde_json::from_str(value.as_str()?).ok()?)),
-                Some(("table", oid)) => drop(baseline.tables.insert(oid.parse().ok()?, Known::from_json(value.as_str()?)?)),
+                Some(("table", oid)) => drop(baseline.tables.insert(oid.parse().ok()?, TableState::from_json(value.as_str()?)?)),
                 _ => {}
             }
         }
@@ -157,37 +157,37 @@ impl Baseline {
     }
 }
 
-async fn details(session: &mut Session, tables: &[i64]) -> Result<HashMap<i64, Details>> {
+async fn details(session: &mut Session, tables: &[i64]) -> Result<HashMap<i64, TableDetails>> {
     // Nothing alters the row of the system's column -1 after the table's creation.
     let query = format!(
         "SELECT attrelid, attnum, attname, a.xmin, attisdropped, attnum = ANY (indkey), atthasmissing, array_to_string(attmissingval, '')
          FROM pg_attribute a LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary
          WHERE attrelid = ANY (ARRAY{tables:?}::oid[]) AND attnum >= -1 ORDER BY 1, 2"
     );
-    let mut all = HashMap::<i64, Details>::new();
+    let mut all = HashMap::<i64, TableDetails>::new();
     for row in session.query(&query).await? {
         let (details, xid) = (all.entry(row.number(0)).or_default(), row.number(3));
         if row.number(1) < 0 {
-            details.birth = xid;
+            details.created_xid = xid;
             continue;
         }
         let missing = row.flag(6).then(|| row.text(7).to_owned());
-        details.columns.push(Detail { name: row.text(2).to_owned(), is_dropped: row.flag(4), is_key: row.flag(5), xid, missing });
+        details.columns.push(ColumnDetail { name: row.text(2).to_owned(), is_dropped: row.flag(4), is_key: row.flag(5), xid, missing });
     }
     Ok(all)
 }
 
-impl Known {
-    fn new(coverage: &Coverage, leaf: &Listed) -> Option<Known> {
+impl TableState {
+    fn new(coverage: &Coverage, leaf: &PgTable) -> Option<TableState> {
         let carrier = coverage.carrier(leaf)?;
         let membership = coverage.receiver(leaf).and(coverage.memberships(leaf).next()).unwrap_or(0);
         let (name, columns, former) = (carrier.id.clone(), Vec::new(), Vec::new());
-        Some(Known { carrier: carrier.oid, name, membership, link: leaf.link, file: leaf.file, key: 0, shape: 0, columns, former })
+        Some(TableState { carrier: carrier.oid, name, membership, link: leaf.link, file: leaf.file, key: 0, shape: 0, columns, former })
     }
 
-    fn set_columns(&mut self, details: &Details, old: Option<&Known>) {
-        let name = |detail: &Detail| if detail.is_dropped { 0 } else { digest(&detail.name) };
-        let column = |it: &Detail| KnownColumn { name: name(it), version: it.xid as u16, is_unsent: false, is_left_out: false };
+    fn set_columns(&mut self, details: &TableDetails, old: Option<&TableState>) {
+        let name = |detail: &ColumnDetail| if detail.is_dropped { 0 } else { digest(&detail.name) };
+        let column = |it: &ColumnDetail| ColumnState { name: name(it), version: it.xid as u16, is_unsent: false, is_left_out: false };
         self.columns = details.columns.iter().map(column).collect();
         let Some(old) = old else { return };
         let retired = old.columns.iter().zip(&self.columns).filter(|(old, new)| old.name != new.name).map(|(old, _)| old.name);
@@ -201,19 +201,19 @@ impl Known {
     }
 
     fn to_json(&self) -> Json {
-        let flags = |it: &KnownColumn| u8::from(it.is_unsent) | (u8::from(it.is_left_out) << 1);
+        let flags = |it: &ColumnState| u8::from(it.is_unsent) | (u8::from(it.is_left_out) << 1);
         let columns: Vec<_> = self.columns.iter().map(|it| (it.name, it.version, flags(it))).collect();
         let numbers = [self.carrier, self.membership, self.link, self.file, self.key, self.shape];
         json!([self.name.namespace, self.name.name, numbers, columns, self.former])
     }
 
-    fn from_json(text: &str) -> Option<Known> {
+    fn from_json(text: &str) -> Option<TableState> {
         type Form = (String, String, [i64; 6], Vec<(u16, u16, u8)>, Vec<u16>);
         let (namespace, name, [carrier, membership, link, file, key, shape], columns, former): Form = serde_json::from_str(text).ok()?;
         let column =
-            |(name, version, flags): (u16, u16, u8)| KnownColumn { name, version, is_unsent: flags & 1 != 0, is_left_out: flags & 2 != 0 };
+            |(name, version, flags): (u16, u16, u8)| ColumnState { name, version, is_unsent: flags & 1 != 0, is_left_out: flags & 2 != 0 };
         let columns = columns.into_iter().map(column).collect();
-        Some(Known { carrier, name: TableId::new(namespace, name), membership, link, file, key, shape, columns, former })
+        Some(TableState { carrier, name: TableId::new(namespace, name), membership, link, file, key, shape, columns, former })
     }
 }
 
@@ -222,10 +222,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_baseline_survives_its_offset_and_another_offset_is_none() {
-        let column = |is_unsent: bool| KnownColumn { name: 1, version: u16::MAX, is_unsent, is_left_out: !is_unsent };
+    fn a_baseline_round_trips_and_other_offsets_are_ignored() {
+        let column = |is_unsent: bool| ColumnState { name: 1, version: u16::MAX, is_unsent, is_left_out: !is_unsent };
         let (name, columns) = (TableId::new("a.\"b", "ü c"), vec![column(true), column(false)]);
-        let known = Known { carrier: 2, name, membership: 3, link: 4, file: 5, key: -6, shape: -7, columns, former: vec![8] };
+        let known = TableState { carrier: 2, name, membership: 3, link: 4, file: 5, key: -6, shape: -7, columns, former: vec![8] };
         let baseline = Baseline { lists: 9, publication: (10, -11), tables: [(12, known)].into(), enums: [(13, vec![-14])].into() };
         let mut offset = baseline.to_offset();
         assert_eq!(Baseline::from_offset(&offset), Some(baseline));

@@ -10,7 +10,7 @@ use super::position::Lsn;
 use super::session::{Row, Session, literal};
 use crate::connection::quoted;
 
-pub(super) struct Listed {
+pub(super) struct PgTable {
     pub(super) oid: i64,
     pub(super) id: TableId,
     pub(super) is_captured: bool,
@@ -37,9 +37,9 @@ pub(super) struct Listed {
 }
 
 #[cfg(test)]
-impl Listed {
-    pub(super) fn example() -> Listed {
-        Listed {
+impl PgTable {
+    pub(super) fn example() -> PgTable {
+        PgTable {
             oid: 1,
             id: TableId::new("public", "t"),
             is_captured: true,
@@ -75,7 +75,7 @@ pub(super) fn sql_name(id: &TableId) -> String {
 }
 
 /// Returns the non-system tables, sorted by name.
-pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result<Vec<Listed>> {
+pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result<Vec<PgTable>> {
     const QUERY: &str = "SELECT c.oid, nspname, relname, coalesce(pg_partition_root(c.oid)::oid, c.oid),
           relpersistence = 'p' AND (relkind = 'r' OR version >= 130000), relreplident,
           (relkind = 'r' AND relreplident <> 'f' OR relkind = 'p' AND NOT relhassubclass) AND i.indrelid IS NULL,
@@ -96,7 +96,7 @@ pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result
             "i" => format!("USING INDEX {}", quoted(row.text(7))),
             _ => "DEFAULT".to_owned(),
         };
-        tables.push(Listed {
+        tables.push(PgTable {
             oid: row.number(0),
             is_captured: is_captured(settings, &id)?,
             id,
@@ -131,7 +131,7 @@ pub(super) struct Attribute {
     /// The expression of the default, or nothing.
     pub(super) default: String,
     /// The position in the primary key, or else in the best unique index.
-    pub(super) key_place: Option<i64>,
+    pub(super) key_position: Option<i64>,
     /// Whether the log has the column for a deleted row.
     pub(super) in_identity: bool,
     pub(super) is_generated: bool,
@@ -170,7 +170,7 @@ pub(super) async fn attributes(session: &mut Session, oid: i64) -> Result<Vec<At
         modifier: row.number(2) as i32,
         is_required: row.flag(3),
         default: row.text(4).to_owned(),
-        key_place: Some(row.number(5)).filter(|place| *place > 0),
+        key_position: Some(row.number(5)).filter(|place| *place > 0),
         in_identity: false,
         is_generated: row.flag(6),
     };

@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{Context, Data, Field, Record, Result, Schema, SchemaRef, Struct, Type, Value};
-use ottla_connector_capture::{Change, Events, Place, Selection, Snapshot, now_nanos};
+use ottla_connector_capture::{Change, Events, ChangePosition, Selection, Snapshot, now_nanos};
 
 use super::config::Settings;
-use super::doubts::Doubts;
-use super::kinds::Forms;
+use super::unverified::UnverifiedValues;
+use super::kinds::ValueModes;
 use super::pgoutput::{Cell, Message, RowChange};
 use super::position::{Lsn, Partial, Position};
 use super::reader::malformed;
@@ -23,11 +23,11 @@ use super::tables::{Captured, Provenance, flavor};
 
 pub(super) struct Changes {
     pub(super) events: Events,
-    pub(super) forms: Forms,
+    pub(super) forms: ValueModes,
     pub(super) position: Position,
     /// The tables that the stream has described. Those that are not captured have `None`.
     pub(super) tables: HashMap<u32, Option<Captured>>,
-    pub(super) doubts: Doubts,
+    pub(super) doubts: UnverifiedValues,
     provenance: Provenance,
     /// Whether the open transaction is still replaying changes that were already sent.
     is_repeating: bool,
@@ -42,7 +42,7 @@ pub(super) struct Changes {
 impl Changes {
     pub(super) fn new(settings: &Settings, context: &Context) -> Result<Changes> {
         let config = &settings.config;
-        let forms = Forms::new(config)?;
+        let forms = ValueModes::new(config)?;
         let events = Events::new(config, context, flavor(&forms))?;
         let named = |name: &str, fields| {
             SchemaRef::new(Schema::structure(fields).with_name(format!("io.debezium.connector.postgresql.{name}")).with_version(1))
@@ -61,7 +61,7 @@ impl Changes {
             forms,
             position: Position::default(),
             tables: HashMap::new(),
-            doubts: Doubts::default(),
+            doubts: UnverifiedValues::default(),
             provenance: Provenance { database: settings.database().to_owned(), ..Provenance::default() },
             is_repeating: false,
             seen: (Lsn(0), 0),
@@ -94,7 +94,7 @@ impl Changes {
     /// Appends the records of a message. After an error, the position and `out` are as they were.
     pub(super) fn apply(&mut self, lsn: Lsn, message: Message<'_>, out: &mut Vec<Record>) -> Result<()> {
         let start = out.len();
-        self.events.place = Place::Lsn(lsn.0);
+        self.events.place = ChangePosition::Lsn(lsn.0);
         let kind = match message {
             Message::Relation(_) | Message::Type => return Ok(()),
             Message::Origin { lsn, name } => {
@@ -185,8 +185,8 @@ impl Changes {
         let mut unlogged_keys = captured.table.key_columns.iter().copied().filter(|&index| !captured.attributes[index].in_identity);
         if kind != "INSERT" && unlogged_keys.clone().next().is_some() {
             let problem = "its key is not in its replica identity, so deletes lack it, and a change of it removes no row";
-            let cure = format!("run {}; then {}", captured.full_identity(), events.refill(&captured.table.id));
-            let discrepancy = Discrepancy::new("unlogged-key", &captured.table.id, problem, cure);
+            let suggested_fix = format!("run {}; then {}", captured.full_identity(), events.refill_advice(&captured.table.id));
+            let discrepancy = Discrepancy::new("unlogged-key", &captured.table.id, problem, suggested_fix);
             // Nothing shows whether an update has changed the key.
             if kind == "DELETE" { events.record(&discrepancy) } else { events.note(&discrepancy) }
         }
@@ -246,7 +246,7 @@ mod tests {
     fn changes() -> Changes {
         let settings = test_settings("provide.transaction.metadata=true");
         let mut changes = Changes::new(&settings, &Context::new("x", Some(0), |_| {})).unwrap();
-        let id = Attribute { name: "id".into(), is_required: true, key_place: Some(1), in_identity: true, ..Attribute::default() };
+        let id = Attribute { name: "id".into(), is_required: true, key_position: Some(1), in_identity: true, ..Attribute::default() };
         let table = Captured::new(TableId::new("public", "t"), vec![id], Types::default(), &changes.forms, &mut changes.events);
         changes.tables.insert(1, Some(table.unwrap()));
         changes
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn after_debezium_only_what_is_surely_sent_is_dropped() {
+    fn resuming_a_debezium_offset_skips_only_records_known_to_be_sent() {
         let (all, _) = run(Position::default(), 9);
         let after =
             |lsn| run(Position { commit: Lsn(31), partial: Some(Partial { xid: 1, kind: "INSERT", lsn, count: None }), micros: 0 }, 9).0;

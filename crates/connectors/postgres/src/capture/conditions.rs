@@ -3,7 +3,7 @@
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connector_capture::Events;
 
-use super::catalog::{Listed, sql_name};
+use super::catalog::{PgTable, sql_name};
 use super::config::Settings;
 use super::coverage::{Coverage, OPERATIONS};
 use crate::connection::quoted;
@@ -22,13 +22,13 @@ pub(super) fn check(coverage: &Coverage, settings: &Settings, events: &mut Event
             (None, None) => {}
         }
     }
-    check_heirs(coverage, settings, events);
+    check_inheritance(coverage, settings, events);
     for warning in warnings(coverage, settings) {
         events.warn_once(&warning);
     }
 }
 
-fn unpublished(coverage: &Coverage, settings: &Settings, leaf: &Listed, carrier: &Listed, events: &Events) -> Discrepancy {
+fn unpublished(coverage: &Coverage, settings: &Settings, leaf: &PgTable, carrier: &PgTable, events: &Events) -> Discrepancy {
     let (name, subject) = (settings.publication(), if leaf.oid == carrier.oid { "it" } else { "a partition" });
     let alter = format!("ALTER PUBLICATION {}", quoted(name));
     let (kind, problem, remedy) = match coverage.sender(leaf) {
@@ -53,13 +53,13 @@ fn unpublished(coverage: &Coverage, settings: &Settings, leaf: &Listed, carrier:
             ("unpublished-table", problem, format!("{first}run {alter} ADD TABLE ONLY {}", sql_name(&carrier.id)))
         }
     };
-    Discrepancy::new(kind, &carrier.id, problem, format!("{remedy}; then {}", events.refill(&carrier.id)))
+    Discrepancy::new(kind, &carrier.id, problem, format!("{remedy}; then {}", events.refill_advice(&carrier.id)))
 }
 
-fn check_published(coverage: &Coverage, settings: &Settings, leaf: &Listed, receiver: &Listed, events: &Events) {
+fn check_published(coverage: &Coverage, settings: &Settings, leaf: &PgTable, receiver: &PgTable, events: &Events) {
     let (name, id) = (settings.publication(), &receiver.id);
     let note = |kind, problem: &str, remedy: String| {
-        events.note(&Discrepancy::new(kind, id, problem, format!("{remedy}; then {}", events.refill(id))));
+        events.note(&Discrepancy::new(kind, id, problem, format!("{remedy}; then {}", events.refill_advice(id))));
     };
     let operations = OPERATIONS.iter().zip(coverage.publication.operations);
     let missing = operations.filter(|((code, _), is_published)| settings.wants(code) && !is_published).map(|((_, word), _)| *word);
@@ -87,32 +87,32 @@ fn check_published(coverage: &Coverage, settings: &Settings, leaf: &Listed, rece
     }
 }
 
-fn check_heirs(coverage: &Coverage, settings: &Settings, events: &Events) {
-    for (heir, parent) in coverage.heirs.iter().filter_map(|(heir, parent)| Some((coverage.table(*heir), coverage.table(*parent)?))) {
-        for Listed { id, .. } in coverage.lineage(parent).filter(|table| table.is_captured) {
-            let (kind, problem, cure) = match heir {
-                Some(heir) if heir.is_captured && settings.filter.own_query(id).is_some() => continue,
+fn check_inheritance(coverage: &Coverage, settings: &Settings, events: &Events) {
+    for (heir, parent) in coverage.inheritors.iter().filter_map(|(heir, parent)| Some((coverage.table(*heir), coverage.table(*parent)?))) {
+        for PgTable { id, .. } in coverage.lineage(parent).filter(|table| table.is_captured) {
+            let (kind, problem, suggested_fix) = match heir {
+                Some(heir) if heir.is_captured && settings.filter.query_override(id).is_some() => continue,
                 Some(heir) => (
                     "inherited-rows",
                     format!("its snapshot has the rows of {}, which inherits from it, and its topic does not get their changes", heir.id),
                     "capture that table too, and give this one a query with FROM ONLY in snapshot.select.statement.overrides".to_owned(),
                 ),
-                None => ("foreign-rows", "it has rows in a foreign table, whose changes are lost".to_owned(), events.refill(id)),
+                None => ("foreign-rows", "it has rows in a foreign table, whose changes are lost".to_owned(), events.refill_advice(id)),
             };
-            events.note(&Discrepancy::new(kind, id, problem, cure));
+            events.note(&Discrepancy::new(kind, id, problem, suggested_fix));
         }
     }
 }
 
 /// Returns warnings about problems that do not affect the events.
 fn warnings(coverage: &Coverage, settings: &Settings) -> Vec<String> {
-    let (publication, bystanders) = (&coverage.publication, coverage.bystanders());
+    let (publication, routed_elsewhere) = (&coverage.publication, coverage.routed_elsewhere());
     let published = || coverage.tables.iter().filter(|table| table.is_logged && coverage.memberships(table).next().is_some());
     let refuses = format!("the server refuses updates and deletes in tables of the publication {}", settings.publication());
     let keyless = names(published().filter(|table| publication.needs_identities() && table.lacks_identity));
     let generated = names(published().filter(|table| publication.blocks_updates(table)));
     let split =
-        names(coverage.tables.iter().filter(|table| !publication.is_via_root && table.parent == 0 && bystanders.contains_key(&table.oid)));
+        names(coverage.tables.iter().filter(|table| !publication.is_via_root && table.parent == 0 && routed_elsewhere.contains_key(&table.oid)));
     let is_idle = !coverage.tables.iter().any(|table| table.is_captured);
     let warnings = [
         keyless.map(|names| format!("{refuses} without a primary key or REPLICA IDENTITY: {names}")),
@@ -127,7 +127,7 @@ fn warnings(coverage: &Coverage, settings: &Settings) -> Vec<String> {
 }
 
 /// Returns the first names of some tables, unless there are none.
-pub(super) fn names<'a>(tables: impl Iterator<Item = &'a Listed>) -> Option<String> {
+pub(super) fn names<'a>(tables: impl Iterator<Item = &'a PgTable>) -> Option<String> {
     let mut names: Vec<String> = tables.take(MAX_NAMES + 1).map(|table| table.id.to_string()).collect();
     if names.len() > MAX_NAMES {
         names[MAX_NAMES] = "and more".to_owned();

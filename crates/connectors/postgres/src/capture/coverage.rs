@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use ottla_connect_api::Result;
 
-use super::catalog::{self, Listed};
+use super::catalog::{self, PgTable};
 use super::config::Settings;
 use super::session::{Session, literal};
 
@@ -51,7 +51,7 @@ impl Publication {
     }
 
     /// Returns whether PostgreSQL 18 rejects a published table's updates for its generated columns.
-    pub(super) fn blocks_updates(&self, table: &Listed) -> bool {
+    pub(super) fn blocks_updates(&self, table: &PgTable) -> bool {
         let lacks = |storage: char| storage != 's' || !self.has_generated;
         self.needs_identities() && table.holds_rows && table.generated_identity.chars().any(lacks)
     }
@@ -71,19 +71,19 @@ pub(super) struct Member {
 
 pub(super) struct Coverage {
     pub(super) publication: Publication,
-    pub(super) tables: Vec<Listed>,
+    pub(super) tables: Vec<PgTable>,
     places: HashMap<i64, usize>,
     pub(super) members: HashMap<i64, Member>,
     /// The published schemas, each with the OID of its membership.
     schemas: HashMap<i64, i64>,
     /// Tables that inherit from another, and foreign partitions, each with its parent.
-    pub(super) heirs: Vec<(i64, i64)>,
+    pub(super) inheritors: Vec<(i64, i64)>,
 }
 
 impl Coverage {
-    pub(super) fn new(publication: Publication, tables: Vec<Listed>) -> Coverage {
+    pub(super) fn new(publication: Publication, tables: Vec<PgTable>) -> Coverage {
         let places = tables.iter().enumerate().map(|(place, table)| (table.oid, place)).collect();
-        Coverage { publication, tables, places, members: HashMap::new(), schemas: HashMap::new(), heirs: Vec::new() }
+        Coverage { publication, tables, places, members: HashMap::new(), schemas: HashMap::new(), inheritors: Vec::new() }
     }
 
     /// Returns nothing if the publication does not exist. It locks no table.
@@ -104,55 +104,55 @@ impl Coverage {
         }
         const HEIRS: &str = "SELECT inhrelid, inhparent FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid
             WHERE relkind = 'f' OR relkind = 'r' AND NOT relispartition AND relpersistence <> 't'";
-        coverage.heirs = session.query(HEIRS).await?.iter().map(|row| (row.number(0), row.number(1))).collect();
+        coverage.inheritors = session.query(HEIRS).await?.iter().map(|row| (row.number(0), row.number(1))).collect();
         Ok(Some(coverage))
     }
 
-    pub(super) fn table(&self, oid: i64) -> Option<&Listed> {
+    pub(super) fn table(&self, oid: i64) -> Option<&PgTable> {
         self.places.get(&oid).map(|&place| &self.tables[place])
     }
 
     /// Returns the tables that hold rows themselves.
-    pub(super) fn leaves(&self) -> impl Iterator<Item = &Listed> {
+    pub(super) fn leaves(&self) -> impl Iterator<Item = &PgTable> {
         self.tables.iter().filter(|table| table.holds_rows)
     }
 
     /// Returns a table and its partition ancestors, nearest first.
-    pub(super) fn lineage<'a>(&'a self, table: &'a Listed) -> impl Iterator<Item = &'a Listed> {
+    pub(super) fn lineage<'a>(&'a self, table: &'a PgTable) -> impl Iterator<Item = &'a PgTable> {
         std::iter::successors(Some(table), |table| self.table(table.parent))
     }
 
     /// Returns the OIDs of the catalog rows that publish the table directly.
-    pub(super) fn own_memberships(&self, table: &Listed) -> impl Iterator<Item = i64> + use<> {
+    pub(super) fn own_memberships(&self, table: &PgTable) -> impl Iterator<Item = i64> + use<> {
         let for_all = self.publication.is_for_all.then_some(self.publication.oid);
         [for_all, self.members.get(&table.oid).map(|member| member.oid), self.schemas.get(&table.namespace).copied()].into_iter().flatten()
     }
 
     /// Like `own_memberships`, including those of the table's partition ancestors.
-    pub(super) fn memberships<'a>(&'a self, table: &'a Listed) -> impl Iterator<Item = i64> {
+    pub(super) fn memberships<'a>(&'a self, table: &'a PgTable) -> impl Iterator<Item = i64> {
         self.lineage(table).flat_map(|table| self.own_memberships(table))
     }
 
     /// Returns the table under whose name a leaf's changes are published, if they are.
-    pub(super) fn sender<'a>(&'a self, leaf: &'a Listed) -> Option<&'a Listed> {
+    pub(super) fn sender<'a>(&'a self, leaf: &'a PgTable) -> Option<&'a PgTable> {
         let topmost = self.lineage(leaf).filter(|table| self.own_memberships(table).next().is_some()).last();
         topmost.filter(|_| leaf.is_logged).map(|topmost| if self.publication.is_via_root { topmost } else { leaf })
     }
 
     /// Returns the captured table whose topic gets the changes of a leaf.
-    pub(super) fn receiver<'a>(&'a self, leaf: &'a Listed) -> Option<&'a Listed> {
+    pub(super) fn receiver<'a>(&'a self, leaf: &'a PgTable) -> Option<&'a PgTable> {
         self.sender(leaf).filter(|sender| sender.is_captured)
     }
 
     /// Returns the captured table whose topic gets, or should get, a leaf's changes.
-    pub(super) fn carrier<'a>(&'a self, leaf: &'a Listed) -> Option<&'a Listed> {
+    pub(super) fn carrier<'a>(&'a self, leaf: &'a PgTable) -> Option<&'a PgTable> {
         self.receiver(leaf).or_else(|| self.lineage(leaf).find(|table| table.is_captured))
     }
 
     /// Maps each captured table that is published only under other captured names (those of its
     /// root or of its partitions) to those tables.
-    pub(super) fn bystanders(&self) -> HashMap<i64, Vec<&Listed>> {
-        let (mut receivers, mut needed) = (HashMap::<i64, Vec<&Listed>>::new(), Vec::new());
+    pub(super) fn routed_elsewhere(&self) -> HashMap<i64, Vec<&PgTable>> {
+        let (mut receivers, mut needed) = (HashMap::<i64, Vec<&PgTable>>::new(), Vec::new());
         for leaf in self.leaves() {
             let receiver = self.receiver(leaf);
             for table in self.lineage(leaf).filter(|table| table.is_captured) {
@@ -162,7 +162,7 @@ impl Coverage {
                 }
             }
         }
-        let with_heirs = self.heirs.iter().filter_map(|(_, parent)| self.table(*parent)).flat_map(|parent| self.lineage(parent));
+        let with_heirs = self.inheritors.iter().filter_map(|(_, parent)| self.table(*parent)).flat_map(|parent| self.lineage(parent));
         for oid in needed.into_iter().chain(with_heirs.map(|table| table.oid)) {
             receivers.remove(&oid);
         }
@@ -177,7 +177,7 @@ mod tests {
     /// The table 1 has the partitions 2 and 3, and 3 has the partition 4.
     fn family(captured: &[i64], published: &[i64], is_via_root: bool) -> Coverage {
         let table =
-            |(oid, parent, holds_rows)| Listed { oid, parent, holds_rows, is_captured: captured.contains(&oid), ..Listed::example() };
+            |(oid, parent, holds_rows)| PgTable { oid, parent, holds_rows, is_captured: captured.contains(&oid), ..PgTable::example() };
         let tables = [(1, 0, false), (2, 1, true), (3, 1, false), (4, 3, true)].map(table);
         let mut coverage = Coverage::new(Publication { is_via_root, ..Publication::default() }, tables.into());
         coverage.members = published.iter().map(|&oid| (oid, Member { oid, is_narrowed: false })).collect();
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_come_under_the_leaf_or_the_topmost_published_table() {
+    fn changes_are_published_as_the_leaf_or_its_topmost_published_ancestor() {
         let cases: [(&[i64], &[i64], bool, &str); 6] = [
             (&[1, 2, 3, 4], &[1], false, "[Some(2), Some(4)] [1, 3]"),
             (&[1, 2, 3, 4], &[1, 4], true, "[Some(1), Some(1)] [2, 3, 4]"),
@@ -197,9 +197,9 @@ mod tests {
         for (captured, published, is_via_root, wanted) in cases {
             let coverage = family(captured, published, is_via_root);
             let receivers: Vec<_> = coverage.leaves().map(|leaf| coverage.receiver(leaf).map(|table| table.oid)).collect();
-            let mut bystanders: Vec<i64> = coverage.bystanders().into_keys().collect();
-            bystanders.sort_unstable();
-            assert_eq!(format!("{receivers:?} {bystanders:?}"), wanted);
+            let mut routed_elsewhere: Vec<i64> = coverage.routed_elsewhere().into_keys().collect();
+            routed_elsewhere.sort_unstable();
+            assert_eq!(format!("{receivers:?} {routed_elsewhere:?}"), wanted);
         }
     }
 }

@@ -13,7 +13,7 @@ use bigdecimal::BigDecimal;
 use ottla_connect_api::{SchemaRef, Value};
 use ottla_connector_capture::types::decimal;
 
-use super::kinds::{Forms, Kind};
+use super::kinds::{ValueModes, Kind};
 use super::values::constant;
 
 /// A real default does not nest deeper than this.
@@ -23,7 +23,7 @@ const FRACTIONS: [&str; 3] = ["numeric", "real", "double precision"];
 const TEXTS: [&str; 2] = ["text", "character varying"];
 
 /// `expression` is what `pg_get_expr` prints.
-pub(super) fn default_of(type_name: &str, kind: &Kind, schema: &SchemaRef, forms: &Forms, expression: &str, is_key: bool) -> Option<Value> {
+pub(super) fn default_of(type_name: &str, kind: &Kind, schema: &SchemaRef, forms: &ValueModes, expression: &str, is_key: bool) -> Option<Value> {
     let is_known_to_debezium = !expression.starts_with('(') && (zero(type_name).is_some() || matches!(kind, Kind::Enum(_)));
     // A key's bytes depend on its schema, and determine partitioning and compaction.
     let given = evaluate(expression).filter(|_| is_known_to_debezium || !(schema.optional || is_key));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_server_computes_is_not_guessed() {
+    fn non_constant_defaults_are_not_evaluated() {
         let calls = ["now()", "(now() + '1 day'::interval)", "CURRENT_USER", "CURRENT_TIMESTAMP(3)", "nextval('s'::regclass)"];
         let others =
             ["", "NULL::text", "(1.5)::integer", "(7 / 2)", "('now'::text)::date", "('1'::jsonb || '2'::jsonb)", "('a'::text || now())"];
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_key_or_an_optional_field_has_only_the_defaults_that_debezium_knows() {
-        let forms = Forms::new(&super::super::config::test_settings("").config).unwrap();
+        let forms = ValueModes::new(&super::super::config::test_settings("").config).unwrap();
         for (type_name, expression, is_literal) in [("int4", "5", true), ("int4", "(60 * 60)", false), ("a_domain", "5", false)] {
             let has_default = |(is_optional, is_key): (bool, bool)| {
                 let schema: SchemaRef = Kind::Int32.schema(&forms).unwrap().with_optional(is_optional).into();
@@ -229,7 +229,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_expression_panics(text in r#"([()'"ü.]|::| \* | \|\| |- |text|numeric|[0-9]{1,3}){0,14}"#) {
+        fn arbitrary_expressions_never_panic(text in r#"([()'"ü.]|::| \* | \|\| |- |text|numeric|[0-9]{1,3}){0,14}"#) {
             let _ = evaluate(&text);
         }
     }

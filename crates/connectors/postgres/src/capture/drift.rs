@@ -9,10 +9,10 @@ use ottla_connect_api::Result;
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connector_capture::{Events, TableId};
 
-use super::baseline::{Baseline, Detail, Details, Known};
-use super::catalog::{self, Listed};
+use super::baseline::{Baseline, ColumnDetail, TableDetails, TableState};
+use super::catalog::{self, PgTable};
 use super::coverage::Coverage;
-use super::kinds::Forms;
+use super::kinds::ValueModes;
 use super::position::Lsn;
 use super::probes;
 use super::session::Session;
@@ -36,7 +36,7 @@ pub(super) struct Comparison<'a> {
     pub(super) session: &'a mut Session,
     pub(super) coverage: &'a Coverage,
     pub(super) events: &'a mut Events,
-    pub(super) forms: &'a Forms,
+    pub(super) forms: &'a ValueModes,
     pub(super) evidence: &'a Evidence,
     /// How far the stream has come.
     pub(super) reached: Lsn,
@@ -53,21 +53,21 @@ pub(super) struct Drift {
 }
 
 pub(super) fn dropped(name: &TableId, events: &Events) -> Discrepancy {
-    let cure = format!("empty its copy; if another table has its name, also {}", events.read_again(name));
-    Discrepancy::new("dropped-table", name, "it was dropped, and no event removes its rows", cure)
+    let suggested_fix = format!("empty its copy; if another table has its name, also {}", events.read_again(name));
+    Discrepancy::new("dropped-table", name, "it was dropped, and no event removes its rows", suggested_fix)
 }
 
 fn renamed(name: &TableId, events: &Events) -> Discrepancy {
-    let cure = format!("empty its copy; if a table has its name, also {}", events.read_again(name));
-    Discrepancy::new("renamed-table", name, "it was renamed, and changes under another name do not reach its topic", cure)
+    let suggested_fix = format!("empty its copy; if a table has its name, also {}", events.read_again(name));
+    Discrepancy::new("renamed-table", name, "it was renamed, and changes under another name do not reach its topic", suggested_fix)
 }
 
 impl Comparison<'_> {
     /// Runs the comparison, and updates `now` with the state that the next one needs.
-    pub(super) async fn run(mut self, before: &Baseline, now: &mut Baseline, details: &HashMap<i64, Details>) -> Result<Drift> {
+    pub(super) async fn run(mut self, before: &Baseline, now: &mut Baseline, details: &HashMap<i64, TableDetails>) -> Result<Drift> {
         let coverage = self.coverage;
         for (oid, old) in &before.tables {
-            self.departure(*oid, old);
+            self.table_removed(*oid, old);
         }
         let (version, old_version) = (now.publication, before.publication);
         let is_altered_in_vain = version.0 != old_version.0 && version.1 == old_version.1;
@@ -79,7 +79,7 @@ impl Comparison<'_> {
                     self.route(leaf, old, known, is_altered_in_vain).await?;
                     self.contents(leaf, old, known, details).await?;
                 }
-                None => self.newcomer(leaf, known, details, before.lists != now.lists).await?,
+                None => self.check_new_table(leaf, known, details, before.lists != now.lists).await?,
             }
         }
         for (oid, labels) in &now.enums {
@@ -97,19 +97,19 @@ impl Comparison<'_> {
 
     /// Reports rows that may also have been deleted without an event.
     fn left_over(&mut self, kind: &'static str, name: &TableId, problem: &str) {
-        self.drift.found.push(Discrepancy::new(kind, name, problem, self.events.refill(name)));
+        self.drift.found.push(Discrepancy::new(kind, name, problem, self.events.refill_advice(name)));
     }
 
     fn stale_column(&mut self, kind: &'static str, name: &TableId, column: &str, is_key: bool, problem: &str) -> Result<()> {
         if is_key || self.events.includes_column(name, column)? {
-            let cure = if is_key { self.events.refill(name) } else { self.events.read_again(name) };
-            self.drift.found.push(Discrepancy::new(kind, name, problem, cure).in_column(column));
+            let suggested_fix = if is_key { self.events.refill_advice(name) } else { self.events.read_again(name) };
+            self.drift.found.push(Discrepancy::new(kind, name, problem, suggested_fix).in_column(column));
         }
         Ok(())
     }
 
     /// Reports a leaf table that has left the table under whose name it was captured.
-    fn departure(&mut self, oid: i64, old: &Known) {
+    fn table_removed(&mut self, oid: i64, old: &TableState) {
         let coverage = self.coverage;
         let is_partition = |leaf| coverage.lineage(leaf).any(|table| table.oid == old.carrier);
         match coverage.table(old.carrier) {
@@ -122,7 +122,7 @@ impl Comparison<'_> {
         }
     }
 
-    fn arrival(&mut self, leaf: &Listed, known: &Known) {
+    fn table_added(&mut self, leaf: &PgTable, known: &TableState) {
         match known.carrier == leaf.oid {
             true => {
                 self.stale("joined-table", &known.name, "it had rows before it joined the capture under this name, and they have no events")
@@ -134,13 +134,13 @@ impl Comparison<'_> {
     }
 
     /// Reports a leaf's changes that were not published under its current name.
-    async fn route(&mut self, leaf: &Listed, old: &Known, known: &Known, is_altered_in_vain: bool) -> Result<()> {
+    async fn route(&mut self, leaf: &PgTable, old: &TableState, known: &TableState, is_altered_in_vain: bool) -> Result<()> {
         if known.membership == 0 {
             return Ok(());
         }
         if old.membership == 0 || old.name != known.name {
             if probes::has_rows(self.session, leaf).await? {
-                self.arrival(leaf, known);
+                self.table_added(leaf, known);
             }
         } else if is_altered_in_vain || self.coverage.memberships(leaf).all(|membership| membership != old.membership) {
             self.left_over("altered-publication", &known.name, "the publication was altered, and may have left out its changes for a time");
@@ -157,7 +157,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    async fn contents(&mut self, leaf: &Listed, old: &Known, known: &mut Known, details: Option<&Details>) -> Result<()> {
+    async fn contents(&mut self, leaf: &PgTable, old: &TableState, known: &mut TableState, details: Option<&TableDetails>) -> Result<()> {
         let is_rewritten = old.file != known.file;
         let vacuum = if is_rewritten { self.harmless_rewrite(leaf, known).await? } else { None };
         let start = self.drift.found.len();
@@ -179,21 +179,21 @@ impl Comparison<'_> {
     }
 
     /// The server does not send the truncate of one partition under its table's name.
-    fn sends_truncates(&self, leaf: &Listed, known: &Known) -> bool {
+    fn sends_truncates(&self, leaf: &PgTable, known: &TableState) -> bool {
         self.coverage.publication.has_truncates() && known.carrier == leaf.oid
     }
 
     /// The server rejects SET UNLOGGED for a table that a publication names, so only a column's
     /// migration changes its rows without an event. A new table's columns do not show one from the
     /// transaction that has created it, so such a table remains a suspect.
-    fn is_protected(&self, leaf: &Listed, known: &Known) -> bool {
+    fn is_protected(&self, leaf: &PgTable, known: &TableState) -> bool {
         let is_named = self.coverage.members.contains_key(&leaf.oid);
         is_named && self.sends_truncates(leaf, known) && !self.evidence.suspects.contains_key(&leaf.oid)
     }
 
     /// Returns the transaction of the last rewrite, if that has changed no row without an event. The
     /// rows show that only until all of them have been updated.
-    async fn harmless_rewrite(&mut self, leaf: &Listed, known: &Known) -> Result<Option<i64>> {
+    async fn harmless_rewrite(&mut self, leaf: &PgTable, known: &TableState) -> Result<Option<i64>> {
         match probes::vacuum_of(self.session, leaf).await? {
             None if self.sends_truncates(leaf, known) => probes::vacuum_or_truncate_of(self.session, leaf).await,
             vacuum => Ok(vacuum),
@@ -201,7 +201,7 @@ impl Comparison<'_> {
     }
 
     /// Returns whether a harmless rewrite may have followed one that has changed the rows.
-    async fn may_hide_another(&mut self, leaf: &Listed, known: &Known) -> Result<bool> {
+    async fn may_hide_another(&mut self, leaf: &PgTable, known: &TableState) -> Result<bool> {
         // The rewrite that made the table a suspect is already older than the horizon.
         if self.evidence.suspects.contains_key(&leaf.oid) {
             return Ok(true);
@@ -213,7 +213,7 @@ impl Comparison<'_> {
     }
 
     /// Returns whether a column explains the rewrite, if there was one.
-    async fn columns(&mut self, old: &Known, known: &mut Known, details: &Details, vacuum: Option<i64>) -> Result<bool> {
+    async fn columns(&mut self, old: &TableState, known: &mut TableState, details: &TableDetails, vacuum: Option<i64>) -> Result<bool> {
         let (is_rewritten, mut is_explained) = (old.file != known.file, false);
         let sent = self.evidence.columns.get(&known.carrier);
         // A column may have come and gone, or have been renamed, between two comparisons.
@@ -249,7 +249,7 @@ impl Comparison<'_> {
     }
 
     /// Returns whether rows that predate a column hold its schema default, as a sink assumes.
-    async fn is_default(&mut self, known: &Known, detail: &Detail) -> Result<bool> {
+    async fn is_default(&mut self, known: &TableState, detail: &ColumnDetail) -> Result<bool> {
         let mut attributes = catalog::attributes(self.session, known.carrier).await?;
         attributes.retain(|attribute| attribute.name == detail.name);
         let types = catalog::types(self.session, &attributes).await?;
@@ -257,7 +257,7 @@ impl Comparison<'_> {
     }
 
     /// Classifies a rewrite that no column change explains. `file` is the previous file node.
-    async fn rewrite(&mut self, leaf: &Listed, file: i64, known: &mut Known) -> Result<()> {
+    async fn rewrite(&mut self, leaf: &PgTable, file: i64, known: &mut TableState) -> Result<()> {
         let Evidence { truncated, truncated_earlier, suspects, .. } = self.evidence;
         if known.membership == 0 || truncated.contains(&known.carrier) || truncated_earlier.contains(&known.carrier) {
             return Ok(());
@@ -281,22 +281,22 @@ impl Comparison<'_> {
 
     /// Looks at a table that the baseline lacks. If it was created since, and nothing else has
     /// happened to it, the stream has all its rows.
-    async fn newcomer(&mut self, leaf: &Listed, known: &mut Known, details: Option<&Details>, has_other_lists: bool) -> Result<()> {
+    async fn check_new_table(&mut self, leaf: &PgTable, known: &mut TableState, details: Option<&TableDetails>, has_other_lists: bool) -> Result<()> {
         let coverage = self.coverage;
         let (Some(carrier), Some(details)) = (coverage.receiver(leaf), details) else { return Ok(()) };
-        let lineage: Vec<&Listed> = coverage.lineage(leaf).collect();
+        let lineage: Vec<&PgTable> = coverage.lineage(leaf).collect();
         let has_joined = match has_other_lists {
             true => probes::has_rows(self.session, leaf).await?,
             false => probes::has_joined_late(self.session, &lineage, carrier, known.membership).await?,
         };
         if has_joined {
-            self.arrival(leaf, known);
+            self.table_added(leaf, known);
             return Ok(());
         }
         // A table's first file node equals its OID.
         let (is_rewritten, mut is_explained) = (leaf.file != leaf.oid, false);
         for (index, detail) in details.columns.iter().enumerate() {
-            if detail.is_dropped || (detail.xid == details.birth && detail.missing.is_none()) {
+            if detail.is_dropped || (detail.xid == details.created_xid && detail.missing.is_none()) {
                 continue;
             }
             is_explained = true;

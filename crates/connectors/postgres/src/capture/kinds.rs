@@ -17,7 +17,7 @@ const MAX_DEPTH: usize = 32;
 
 /// The config settings that control value conversion.
 #[derive(Clone, Debug)]
-pub(super) struct Forms {
+pub(super) struct ValueModes {
     pub(super) modes: Modes,
     pub(super) hstore_as_map: bool,
     pub(super) interval_as_text: bool,
@@ -29,9 +29,9 @@ pub(super) struct Forms {
     reselectors: Reselectors,
 }
 
-impl Forms {
-    pub(super) fn new(config: &Config) -> Result<Forms> {
-        Ok(Forms {
+impl ValueModes {
+    pub(super) fn new(config: &Config) -> Result<ValueModes> {
+        Ok(ValueModes {
             modes: Modes::new(config),
             hstore_as_map: config.string("hstore.handling.mode") == "map",
             interval_as_text: config.string("interval.handling.mode") == "string",
@@ -91,18 +91,18 @@ pub(super) enum Kind {
 }
 
 /// A column's type, with domains resolved to their base types.
-pub(super) struct Resolved {
+pub(super) struct ResolvedType {
     pub(super) kind: Kind,
     /// The length and the scale as the JDBC driver reports them.
     pub(super) size: (i64, i32),
 }
 
-pub(super) fn resolve(types: &Types, oid: u32, modifier: i32) -> Resolved {
+pub(super) fn resolve(types: &Types, oid: u32, modifier: i32) -> ResolvedType {
     resolve_below(types, oid, modifier, 0)
 }
 
-fn resolve_below(types: &Types, oid: u32, modifier: i32, depth: usize) -> Resolved {
-    let plain = |kind| Resolved { kind, size: (UNLIMITED, 0) };
+fn resolve_below(types: &Types, oid: u32, modifier: i32, depth: usize) -> ResolvedType {
+    let plain = |kind| ResolvedType { kind, size: (UNLIMITED, 0) };
     // A type that has been dropped since the change still has its text.
     let Some(found) = types.by_oid.get(&oid).filter(|_| depth < MAX_DEPTH) else { return plain(Text(None)) };
     match &found.shape {
@@ -113,12 +113,12 @@ fn resolve_below(types: &Types, oid: u32, modifier: i32, depth: usize) -> Resolv
         Shape::Array(..) if ["_money", "_name", "_interval", "_bit", "_varbit", "_xml", "_point"].contains(&&*found.name) => plain(Omitted),
         Shape::Array(element, delimiter) => {
             let element = resolve_below(types, *element, modifier, depth + 1);
-            Resolved { kind: Array(element.kind.into(), *delimiter), size: element.size }
+            ResolvedType { kind: Array(element.kind.into(), *delimiter), size: element.size }
         }
     }
 }
 
-fn base(name: &str, modifier: i32, money_scale: i64) -> Resolved {
+fn base(name: &str, modifier: i32, money_scale: i64) -> ResolvedType {
     let precision = if modifier & 0xffff <= 6 { modifier as u8 } else { 6 };
     let timed = |width: i64| (width + [0, 3, 3, 4, 5, 6, 7][usize::from(precision)], precision.into());
     let length = |overhead: i32| if modifier < overhead { UNLIMITED } else { (modifier - overhead).into() };
@@ -147,7 +147,7 @@ fn base(name: &str, modifier: i32, money_scale: i64) -> Resolved {
         "interval" => (Interval, (49, precision.into())),
         _ => (unsized_kind(name, money_scale), (UNLIMITED, 0)),
     };
-    Resolved { kind, size }
+    ResolvedType { kind, size }
 }
 
 fn unsized_kind(name: &str, money_scale: i64) -> Kind {
@@ -174,7 +174,7 @@ fn unsized_kind(name: &str, money_scale: i64) -> Kind {
 
 impl Kind {
     /// Returns a required schema without a default, or none if events leave the kind out.
-    pub(super) fn schema(&self, forms: &Forms) -> Option<Schema> {
+    pub(super) fn schema(&self, forms: &ValueModes) -> Option<Schema> {
         let Modes { decimal, time, binary } = forms.modes;
         Some(match self {
             Boolean | Bits(1) => Schema::new(Type::Boolean),

@@ -17,11 +17,11 @@ use crate::connection::{has_code, quoted};
 
 /// The server writes each message by itself. A pause after a short read lets them gather, which
 /// saves most system calls and makes larger batches.
-const GATHERING: Duration = Duration::from_millis(5);
+const READ_LINGER: Duration = Duration::from_millis(5);
 /// The minimum query timeout, however short the server's `wal_sender_timeout` is.
-pub(super) const QUERY_LIMIT: Duration = Duration::from_secs(10);
+pub(super) const MIN_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) struct Link {
+pub(super) struct ReplicationLink {
     pub(super) session: Session,
     /// The process id of the WAL sender.
     pid: i64,
@@ -35,10 +35,10 @@ pub(super) struct Link {
     is_drained: bool,
 }
 
-impl Link {
+impl ReplicationLink {
     /// Starts to stream the transactions that were committed from `from` on. With 0, that is all
     /// that the slot has. `catalog` is an ordinary session.
-    pub(super) async fn open(settings: &Settings, catalog: &mut Session, from: Lsn) -> Result<Link> {
+    pub(super) async fn open(settings: &Settings, catalog: &mut Session, from: Lsn) -> Result<ReplicationLink> {
         slot::when_free(catalog, settings).await?;
         let mut session = settings.connect_to_replicate().await?;
         let query =
@@ -59,7 +59,7 @@ impl Link {
         let limit = servers_limit.min(settings.limit);
         let interval = settings.config.millis("status.update.interval.ms").min(limit / 3);
         let (confirmed, now) = (found.map_or(Lsn(0), |slot| slot.confirmed), Instant::now());
-        Ok(Link {
+        Ok(ReplicationLink {
             session,
             pid: facts.number(2),
             received: confirmed,
@@ -99,7 +99,7 @@ impl Link {
     /// Waits for more bytes, but not beyond `deadline`.
     pub(super) async fn wait(&mut self, outlet: &mut Outlet, settings: &Settings, deadline: Instant) -> Result<()> {
         if std::mem::take(&mut self.is_drained) {
-            self.session.pause(GATHERING).await?;
+            self.session.pause(READ_LINGER).await?;
         }
         if Instant::now() >= self.next_report {
             self.report(outlet).await?;
@@ -120,7 +120,7 @@ impl Link {
     /// The server is silent while it decodes a large transaction with no published changes.
     /// Reconnecting would restart that work, so this fails only if the WAL sender is not busy.
     async fn check_silence(&mut self, outlet: &mut Outlet, settings: &Settings) -> Result<()> {
-        let question = timeout(QUERY_LIMIT, is_at_work(settings, self.pid));
+        let question = timeout(MIN_QUERY_TIMEOUT, is_sender_busy(settings, self.pid));
         match self.during(outlet, question).await? {
             Ok(Ok(true)) => tracing::info!("the server is decoding a large transaction, and has sent nothing for {:?}", self.limit),
             // A server without a free connection is alive, and would not take a new stream.
@@ -178,7 +178,7 @@ impl Link {
 }
 
 /// Returns whether the slot's WAL sender is busy, not waiting for its client or for WAL.
-async fn is_at_work(settings: &Settings, pid: i64) -> Result<bool> {
+async fn is_sender_busy(settings: &Settings, pid: i64) -> Result<bool> {
     let query = format!(
         "SELECT FROM pg_replication_slots JOIN pg_stat_activity ON pid = active_pid
          WHERE slot_name = {} AND pid = {pid} AND coalesce(wait_event_type, '') NOT IN ('Client', 'Activity')",

@@ -4,7 +4,7 @@
 use ottla_connect_api::BigDecimal;
 use ottla_connector_capture::types::{DAY_MICROS, DecimalMode, TimeMode, decimal};
 
-use super::kinds::{Forms, Kind};
+use super::kinds::{ValueModes, Kind};
 use super::text;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub(super) const LOOKALIKE: Loss = Loss {
 };
 
 /// A fast check of whether [`loss`] can report anything for this kind.
-pub(super) fn is_possible(kind: &Kind, forms: &Forms) -> bool {
+pub(super) fn is_possible(kind: &Kind, forms: &ValueModes) -> bool {
     match kind {
         Kind::Numeric(_) => forms.modes.decimal == DecimalMode::Double,
         Kind::Interval => !forms.interval_as_text,
@@ -74,7 +74,7 @@ pub(super) fn is_possible(kind: &Kind, forms: &Forms) -> bool {
 }
 
 /// Returns what converting the value `text` has lost, if anything.
-pub(super) fn loss(kind: &Kind, forms: &Forms, text: &str) -> Option<Loss> {
+pub(super) fn loss(kind: &Kind, forms: &ValueModes, text: &str) -> Option<Loss> {
     let (numbers, times) = (forms.modes.decimal, forms.modes.time);
     let has_microseconds = || text.split_once('.').is_some_and(|(_, fraction)| fraction.bytes().take_while(u8::is_ascii_digit).count() > 3);
     match kind {
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_approximation_is_found_and_no_exact_value_is() {
+    fn only_approximated_values_are_reported() {
         let (double, connect) = ("decimal.handling.mode=double", "time.precision.mode=connect");
         let array = |element: Kind| Kind::Array(element.into(), ',');
         let cases = [
@@ -137,7 +137,7 @@ mod tests {
             ("", array(Kind::Date), "{2024-02-29,NULL}", "{NULL,infinity}", INFINITY),
         ];
         for (keys, kind, exact, approximated, wanted) in cases {
-            let forms = Forms::new(&test_settings(keys).config).unwrap();
+            let forms = ValueModes::new(&test_settings(keys).config).unwrap();
             assert!(is_possible(&kind, &forms), "{kind:?}");
             assert_eq!([loss(&kind, &forms, exact), loss(&kind, &forms, approximated)], [None, Some(wanted)], "{approximated}");
         }

@@ -17,7 +17,7 @@ mod conditions;
 mod config;
 mod coverage;
 mod defaults;
-mod doubts;
+mod unverified;
 mod drift;
 mod incremental;
 mod kinds;

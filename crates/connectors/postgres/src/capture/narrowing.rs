@@ -8,7 +8,7 @@ use super::config::Settings;
 use super::session::{Session, literal};
 
 #[derive(Default)]
-pub(super) struct Narrowing {
+pub(super) struct PublicationFilter {
     /// The condition after `WHERE`.
     pub(super) filter: Option<String>,
     /// Without a list, all columns are published.
@@ -17,12 +17,12 @@ pub(super) struct Narrowing {
     identity: Vec<String>,
 }
 
-impl Narrowing {
+impl PublicationFilter {
     /// `oid` is the table under whose name the changes come. The server ignores the limits of its
     /// partitions and of its parents, and those of a table whose whole schema is published.
-    pub(super) async fn read(session: &mut Session, settings: &Settings, oid: i64) -> Result<Narrowing> {
+    pub(super) async fn read(session: &mut Session, settings: &Settings, oid: i64) -> Result<PublicationFilter> {
         if settings.config.string("snapshot.mode") == "initial_only" || catalog::version(session).await? < 150_000 {
-            return Ok(Narrowing::default());
+            return Ok(PublicationFilter::default());
         }
         let query = format!(
             "SELECT pg_get_expr(prqual, prrelid), CASE WHEN attnum = ANY (prattrs::int2[]) THEN attname END,
@@ -35,22 +35,22 @@ impl Narrowing {
         );
         let rows = session.query(&query).await?;
         let texts = |column| rows.iter().map(move |row| row.text(column).to_owned()).filter(|text| !text.is_empty());
-        Ok(Narrowing { filter: texts(0).next(), columns: texts(1).collect(), identity: texts(2).collect() })
+        Ok(PublicationFilter { filter: texts(0).next(), columns: texts(1).collect(), identity: texts(2).collect() })
     }
 
     /// Uses the replica identity as the key if the column list includes it but not the table's key.
     /// Streamed changes use that key, and would otherwise never match the snapshot's rows.
     pub(super) fn choose_key(&self, attributes: &mut [Attribute]) {
-        let lacks_key = attributes.iter().any(|it| it.key_place.is_some() && !self.columns.contains(&it.name));
+        let lacks_key = attributes.iter().any(|it| it.key_position.is_some() && !self.columns.contains(&it.name));
         if lacks_key && !self.identity.is_empty() && self.identity.iter().all(|name| self.columns.contains(name)) {
             for attribute in attributes {
-                attribute.key_place = self.identity.contains(&attribute.name).then_some(1);
+                attribute.key_position = self.identity.contains(&attribute.name).then_some(1);
             }
         }
     }
 
     /// Key columns are always kept, because nothing else identifies the rows.
     pub(super) fn keeps(&self, attribute: &Attribute) -> bool {
-        self.columns.is_empty() || attribute.key_place.is_some() || self.columns.contains(&attribute.name)
+        self.columns.is_empty() || attribute.key_position.is_some() || self.columns.contains(&attribute.name)
     }
 }

@@ -5,7 +5,7 @@ use ottla_connector_capture::incremental::Snapshots;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{mpsc, watch};
 
-use super::doubts;
+use super::unverified;
 use super::position::{LOST, Lsn, Position};
 
 /// A batch ends when the text of its rows has reached this size.
@@ -40,7 +40,7 @@ impl Outlet {
         batch.records = records;
         if let Some(position) = position {
             let mut offset = position.to_offset();
-            offset.extend(self.doubts.clone().map(|text| (doubts::OFFSET_KEY.to_owned(), text.into())));
+            offset.extend(self.doubts.clone().map(|text| (unverified::OFFSET_KEY.to_owned(), text.into())));
             batch.offsets.insert(self.partition.clone(), offset);
             batch.offsets.extend(std::mem::take(&mut self.waiting.lock()));
         }

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_of_a_key_has_both_rows_and_no_part_of_it_passes() {
+    fn a_key_update_has_both_rows_and_fails_if_truncated() {
         let bytes = framed(b"U\0\0\0\x09K\0\x02t\0\0\0\x011nN\0\x02t\0\0\0\x012u");
         let old = Some(Tuple { cells: vec![Cell::Text(b"1"), Cell::Null], is_partial: true });
         let new = Tuple { cells: vec![Cell::Text(b"2"), Cell::Unchanged], is_partial: false };
@@ -182,7 +182,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_message_panics(kind in prop::sample::select(&b"BCORYIUDTM"[..]), rest in prop::collection::vec(prop::sample::select(&b"\0\0\0\x01\x02NKOtnu\xff"[..]), 0..60)) {
+        fn arbitrary_messages_never_panic(kind in prop::sample::select(&b"BCORYIUDTM"[..]), rest in prop::collection::vec(prop::sample::select(&b"\0\0\0\x01\x02NKOtnu\xff"[..]), 0..60)) {
             let _ = parse(&framed(&[&[kind][..], &rest].concat()));
         }
     }

@@ -2,15 +2,15 @@
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Context, Result};
-use ottla_connector_capture::{Place, now_nanos};
+use ottla_connector_capture::{ChangePosition, now_nanos};
 
 use super::changes::Changes;
 use super::config::Settings;
 use super::coverage::Publication;
 use super::position::{Lsn, Position};
 use super::session::{Session, literal};
-use super::stream::Part;
-use super::survey::Survey;
+use super::stream::StreamRange;
+use super::survey::CatalogMonitor;
 use super::{publication, slot};
 
 /// The steps of a task, in their order.
@@ -24,7 +24,7 @@ pub(super) struct Plan {
     pub(super) resume: Option<Position>,
     /// A position to store at once, so that the loss of the slot would be noticed.
     pub(super) first: Option<Position>,
-    pub(super) catch_up: Option<Part>,
+    pub(super) catch_up: Option<StreamRange>,
     /// A session whose transaction sees everything committed before this LSN.
     pub(super) snapshot: Option<(Session, Lsn)>,
     pub(super) streams: bool,
@@ -56,7 +56,7 @@ pub(super) async fn make(
     stored: Option<Position>,
     known_gap: Option<&str>,
     changes: &mut Changes,
-    survey: &mut Survey,
+    survey: &mut CatalogMonitor,
 ) -> Result<Plan> {
     let (mode, mut session) = (settings.config.string("snapshot.mode"), connect(settings).await?);
     if mode == "initial_only" {
@@ -100,10 +100,10 @@ pub(super) async fn make(
             changes.resume(position);
             survey.begin(&mut catalog, settings).await?;
         }
-        None => *survey = Survey::new(None),
+        None => *survey = CatalogMonitor::new(None),
     }
     publication::prepare(&mut session, settings).await?;
-    survey.look(&mut catalog, settings, changes, is_read_next).await?;
+    survey.check_catalog(&mut catalog, settings, changes, is_read_next).await?;
     catalog.close().await;
     if found.take_if(|slot| slot.is_invalid).is_some() {
         context.warn(&format!("replacing the replication slot {}, which the server has invalidated", settings.slot()));
@@ -122,9 +122,9 @@ pub(super) async fn make(
         slot.confirmed = Lsn::parse(session.query_one(&advance).await?.text(0))?;
     }
     if let Some(problem) = missed {
-        changes.events.place = Place::Lsn(stored.unwrap_or_default().commit.0);
+        changes.events.place = ChangePosition::Lsn(stored.unwrap_or_default().commit.0);
         for name in survey.names() {
-            changes.events.record(&Discrepancy::new("missed-changes", name, &problem, changes.events.refill(name)));
+            changes.events.record(&Discrepancy::new("missed-changes", name, &problem, changes.events.refill_advice(name)));
         }
     }
 
@@ -132,8 +132,8 @@ pub(super) async fn make(
     if is_read_next {
         let lsn = slot::create(&mut session, settings, found.is_some()).await?;
         plan.catch_up = match resume {
-            Some(_) => Some(Part::Before(lsn)),
-            None if found.is_some() && (stored.is_some() || !context.exactly_once) => Some(Part::RemovalsBefore(lsn)),
+            Some(_) => Some(StreamRange::Before(lsn)),
+            None if found.is_some() && (stored.is_some() || !context.exactly_once) => Some(StreamRange::RemovalsBefore(lsn)),
             None => None,
         };
         return Ok(Plan { snapshot: Some((session, lsn)), ..plan });

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_survives_its_offset() {
+    fn positions_round_trip_through_offsets() {
         let partial = |kind, lsn, count| Some(Partial { xid: u32::MAX, kind, lsn: Lsn(lsn), count });
         for partial in [None, partial("BEGIN", 0, Some(0)), partial("UPDATE", 9, Some(2)), partial("DELETE", 3, None)] {
             let position = Position { commit: Lsn(9), partial, micros: 1 };

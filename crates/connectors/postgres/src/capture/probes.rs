@@ -5,14 +5,14 @@
 
 use ottla_connect_api::Result;
 
-use super::catalog::{Listed, sql_name};
+use super::catalog::{PgTable, sql_name};
 use super::session::Session;
 
 /// The oldest rows of a table are among its first ones.
 const SAMPLE: usize = 10_000;
 
 /// Returns the first value of a query's last row, unless the server has rejected it.
-async fn ask(session: &mut Session, query: &str) -> Result<Option<String>> {
+async fn probe(session: &mut Session, query: &str) -> Result<Option<String>> {
     let mut answer = None;
     let take = |cells: &[Option<&[u8]>]| answer = cells.first().copied().flatten().map(|text| String::from_utf8_lossy(text).into_owned());
     let refusal = session.attempt(&format!("SET LOCAL lock_timeout = 100; {query}"), take).await?;
@@ -20,21 +20,21 @@ async fn ask(session: &mut Session, query: &str) -> Result<Option<String>> {
 }
 
 async fn may_hold(session: &mut Session, condition: &str) -> Result<bool> {
-    Ok(ask(session, &format!("SELECT {condition}")).await?.as_deref() != Some("f"))
+    Ok(probe(session, &format!("SELECT {condition}")).await?.as_deref() != Some("f"))
 }
 
-fn sample(table: &Listed) -> String {
+fn sample(table: &PgTable) -> String {
     format!("(SELECT xmin, cmin FROM ONLY {} LIMIT {SAMPLE}) sampled", sql_name(&table.id))
 }
 
 /// Uses the table's size, which includes uncommitted rows and needs no table privilege.
-pub(super) async fn has_rows(session: &mut Session, table: &Listed) -> Result<bool> {
+pub(super) async fn has_rows(session: &mut Session, table: &PgTable) -> Result<bool> {
     may_hold(session, &format!("pg_relation_size({}) > 0", table.oid)).await
 }
 
 /// Returns whether a table has a row that is older than one of the catalog's rows that `marks`
 /// selects. An age is negative after two billion transactions.
-pub(super) async fn has_rows_before(session: &mut Session, table: &Listed, marks: &str) -> Result<bool> {
+pub(super) async fn has_rows_before(session: &mut Session, table: &PgTable, marks: &str) -> Result<bool> {
     let condition = format!(
         "EXISTS (SELECT FROM {}, ({marks}) mark WHERE age(mark.xmin) >= 0 AND (age(sampled.xmin) NOT BETWEEN 0 AND age(mark.xmin)
            OR sampled.xmin = mark.xmin AND sampled.cmin::text::bigint < mark.cmin::text::bigint))",
@@ -44,7 +44,7 @@ pub(super) async fn has_rows_before(session: &mut Session, table: &Listed, marks
 }
 
 /// Returns whether a new table had rows before it was renamed, attached or published.
-pub(super) async fn has_joined_late(session: &mut Session, lineage: &[&Listed], carrier: &Listed, membership: i64) -> Result<bool> {
+pub(super) async fn has_joined_late(session: &mut Session, lineage: &[&PgTable], carrier: &PgTable, membership: i64) -> Result<bool> {
     let leaf = lineage[0];
     let partitions: Vec<i64> = lineage.iter().filter(|table| table.parent != 0).map(|table| table.oid).collect();
     // Publishing does not block writers, so a row's age proves nothing here.
@@ -68,19 +68,19 @@ pub(super) async fn has_joined_late(session: &mut Session, lineage: &[&Listed], 
 /// Returns the transaction of a table's last rewrite, if that has kept its TOAST table. `VACUUM
 /// FULL`, `CLUSTER` and `TRUNCATE` give that a new file, and `ALTER TABLE` replaces it. One
 /// transaction may do both, so it must also be from another transaction.
-pub(super) async fn vacuum_or_truncate_of(session: &mut Session, table: &Listed) -> Result<Option<i64>> {
+pub(super) async fn vacuum_or_truncate_of(session: &mut Session, table: &PgTable) -> Result<Option<i64>> {
     let query = format!(
         "SELECT c.xmin FROM pg_class c JOIN pg_class toast ON toast.oid = c.reltoastrelid
            JOIN pg_attribute birth ON attrelid = toast.oid AND attnum = -1
          WHERE c.oid = {} AND toast.relfilenode <> toast.oid AND NOT birth.xmin = c.xmin",
         table.oid
     );
-    Ok(ask(session, &query).await?.and_then(|xid| xid.parse().ok()))
+    Ok(probe(session, &query).await?.and_then(|xid| xid.parse().ok()))
 }
 
 /// Returns the transaction of a table's last rewrite, if that was a `VACUUM FULL` or a `CLUSTER`.
 /// Those keep the age of the rows, and all others write the rows as their own.
-pub(super) async fn vacuum_of(session: &mut Session, table: &Listed) -> Result<Option<i64>> {
+pub(super) async fn vacuum_of(session: &mut Session, table: &PgTable) -> Result<Option<i64>> {
     // A rewrite renews the indexes too, which a later GRANT leaves alone.
     let query = format!(
         "SELECT xmin FROM pg_class WHERE oid = {oid} AND (
@@ -89,22 +89,22 @@ pub(super) async fn vacuum_of(session: &mut Session, table: &Listed) -> Result<O
         sample(table),
         oid = table.oid
     );
-    Ok(ask(session, &query).await?.and_then(|xid| xid.parse().ok()))
+    Ok(probe(session, &query).await?.and_then(|xid| xid.parse().ok()))
 }
 
 /// Returns whether a table has a row that is older than the transaction `horizon`. `ALTER TABLE`
 /// rewrites all rows, and a later `VACUUM FULL` keeps that age.
-pub(super) async fn has_old_row(session: &mut Session, table: &Listed, horizon: &str) -> Result<bool> {
+pub(super) async fn has_old_row(session: &mut Session, table: &PgTable, horizon: &str) -> Result<bool> {
     let query = format!("SELECT EXISTS (SELECT FROM {} WHERE age(xmin) NOT BETWEEN 0 AND age({horizon}))", sample(table));
-    Ok(ask(session, &query).await?.as_deref() == Some("t"))
+    Ok(probe(session, &query).await?.as_deref() == Some("t"))
 }
 
 /// Like `has_old_row`, for the TOAST table, which `ALTER TABLE` replaces and `TRUNCATE` keeps.
-pub(super) async fn has_old_toast(session: &mut Session, table: &Listed, horizon: &str) -> Result<bool> {
+pub(super) async fn has_old_toast(session: &mut Session, table: &PgTable, horizon: &str) -> Result<bool> {
     let query = format!(
         "SELECT age(birth.xmin) NOT BETWEEN 0 AND age({horizon})
          FROM pg_class c JOIN pg_attribute birth ON attrelid = reltoastrelid AND attnum = -1 WHERE c.oid = {}",
         table.oid
     );
-    Ok(ask(session, &query).await?.as_deref() == Some("t"))
+    Ok(probe(session, &query).await?.as_deref() == Some("t"))
 }

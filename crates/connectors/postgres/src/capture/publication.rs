@@ -8,9 +8,9 @@ use std::collections::{HashMap, HashSet};
 
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_capture::Events;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
-use super::catalog::{self, Listed, sql_name};
+use super::catalog::{self, PgTable, sql_name};
 use super::conditions::{GENERATED_ADVICE, names};
 use super::config::{Settings, identities};
 use super::coverage::{Coverage, OPERATIONS, Publication};
@@ -26,7 +26,7 @@ pub(super) async fn prepare(session: &mut Session, settings: &Settings) -> Resul
     // If another connector has made the publication meanwhile, the second round adds our tables.
     for _ in 0..2 {
         let Some(statement) = statement(session, settings).await? else { break };
-        tracing::info!("running {}", inert::line(&statement));
+        tracing::info!("running {}", escape::line(&statement));
         // Another connector may be making the same publication.
         let ignored = if statement.starts_with("CREATE") { "EXCEPTION WHEN duplicate_object OR unique_violation THEN NULL;" } else { "" };
         let block = format!("DO {}", literal(&format!("BEGIN {statement}; {ignored} END")));
@@ -61,7 +61,7 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
 
 /// If a publication lacks a column of the new identity, the server rejects all updates. An EXPLAIN
 /// of an update fails too, which rolls the change back before it is visible.
-async fn set_identity(session: &mut Session, table: &Listed, identity: &str) -> Result<()> {
+async fn set_identity(session: &mut Session, table: &PgTable, identity: &str) -> Result<()> {
     let (name, oid) = (sql_name(&table.id), table.oid);
     let statement = format!("ALTER TABLE {name} REPLICA IDENTITY {identity}");
     let update = format!(
@@ -72,10 +72,10 @@ async fn set_identity(session: &mut Session, table: &Listed, identity: &str) -> 
         .map(|trial| format!("BEGIN EXECUTE {trial}; EXCEPTION WHEN invalid_column_reference THEN RAISE; WHEN OTHERS THEN NULL; END;"));
     let block = format!("DO {}", literal(&format!("BEGIN {statement}; {} END", trials.concat())));
     session.query(&block).await.map(drop).map_err(|error| match has_code(&error, "42P10") {
-        true => ConnectError::config(inert::line(&format!(
+        true => ConnectError::config(escape::line(&format!(
             "{statement} was undone, because a publication lacks columns of that identity: remove its column list, or {GENERATED_ADVICE}: {error}"
         ))),
-        false => error.context(inert::line(&statement)),
+        false => error.context(escape::line(&statement)),
     })
 }
 
@@ -93,7 +93,7 @@ async fn statement(session: &mut Session, settings: &Settings) -> Result<Option<
 
 fn refusal(settings: &Settings, problem: &str) -> ConnectError {
     let mode = settings.config.string("publication.autocreate.mode");
-    ConnectError::config(inert::line(&format!("publication.autocreate.mode is {mode}, but {problem}")))
+    ConnectError::config(escape::line(&format!("publication.autocreate.mode is {mode}, but {problem}")))
 }
 
 async fn creation(session: &mut Session, settings: &Settings) -> Result<String> {
@@ -103,7 +103,7 @@ async fn creation(session: &mut Session, settings: &Settings) -> Result<String> 
     let has_generated = catalog::version(session).await? >= 180_000;
     let future =
         Coverage::new(Publication { operations, has_generated, ..Publication::default() }, catalog::tables(session, settings).await?);
-    let wanted: Vec<&Listed> = future.tables.iter().filter(|table| table.is_captured && table.is_logged).collect();
+    let wanted: Vec<&PgTable> = future.tables.iter().filter(|table| table.is_captured && table.is_logged).collect();
     let (target, joining) = match config.string("publication.autocreate.mode") {
         "disabled" => return Err(refusal(settings, &format!("the publication {name} does not exist: make it with CREATE PUBLICATION"))),
         "filtered" if wanted.is_empty() => {
@@ -122,7 +122,7 @@ async fn creation(session: &mut Session, settings: &Settings) -> Result<String> 
 }
 
 /// Fails if publishing these tables and their partitions would make the server reject updates.
-fn check_updates(coverage: &Coverage, settings: &Settings, joining: &[&Listed]) -> Result<()> {
+fn check_updates(coverage: &Coverage, settings: &Settings, joining: &[&PgTable]) -> Result<()> {
     let joining: HashSet<i64> = joining.iter().map(|table| table.oid).collect();
     let blocked = coverage.leaves().filter(|leaf| leaf.is_logged && coverage.publication.blocks_updates(leaf));
     let Some(names) = names(blocked.filter(|leaf| coverage.lineage(leaf).any(|table| joining.contains(&table.oid)))) else { return Ok(()) };
@@ -130,18 +130,18 @@ fn check_updates(coverage: &Coverage, settings: &Settings, joining: &[&Listed]) 
     Err(refusal(settings, &format!("{problem}; {GENERATED_ADVICE}")))
 }
 
-fn list(tables: &[&Listed]) -> String {
+fn list(tables: &[&PgTable]) -> String {
     tables.iter().map(|table| format!("ONLY {}", sql_name(&table.id))).collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the statements that give a publication the captured tables. It keeps its other tables if
 /// another slot may read it, because that one would silently lose their changes.
 async fn alteration(session: &mut Session, settings: &Settings, coverage: &Coverage) -> Result<Option<String>> {
-    let wanted: Vec<&Listed> = coverage.tables.iter().filter(|it| it.is_captured && it.is_logged).collect();
+    let wanted: Vec<&PgTable> = coverage.tables.iter().filter(|it| it.is_captured && it.is_logged).collect();
     if wanted.is_empty() {
         return Ok(None);
     }
-    let added: Vec<&Listed> = wanted.into_iter().filter(|it| coverage.own_memberships(it).next().is_none()).collect();
+    let added: Vec<&PgTable> = wanted.into_iter().filter(|it| coverage.own_memberships(it).next().is_none()).collect();
     check_updates(coverage, settings, &added)?;
     // Null without any slot: a connector starting concurrently may not have its slot yet.
     let slots = "pg_replication_slots WHERE database = current_database() AND NOT temporary";
@@ -153,15 +153,15 @@ async fn alteration(session: &mut Session, settings: &Settings, coverage: &Cover
 }
 
 /// Returns the captured tables that may join a filtered publication while the task runs.
-pub(super) fn new_tables(coverage: &Coverage) -> Vec<&Listed> {
+pub(super) fn new_tables(coverage: &Coverage) -> Vec<&PgTable> {
     // The server would begin to reject the updates of the application that fills such a table.
     let unfit = coverage.tables.iter().filter(|table| table.lacks_identity || coverage.publication.blocks_updates(table));
     let unfit: HashSet<i64> = unfit.map(|table| table.root).collect();
-    let is_new = |it: &&Listed| it.is_captured && it.is_logged && !unfit.contains(&it.root) && coverage.memberships(it).next().is_none();
+    let is_new = |it: &&PgTable| it.is_captured && it.is_logged && !unfit.contains(&it.root) && coverage.memberships(it).next().is_none();
     coverage.tables.iter().filter(is_new).collect()
 }
 
-pub(super) async fn add(session: &mut Session, settings: &Settings, tables: &[&Listed], events: &mut Events) -> Result<()> {
+pub(super) async fn add(session: &mut Session, settings: &Settings, tables: &[&PgTable], events: &mut Events) -> Result<()> {
     for table in tables {
         let statement = format!("ALTER PUBLICATION {} ADD TABLE {}", quoted(settings.publication()), list(&[table]));
         // The stream is blocked meanwhile, so a locked table is left for the next call.

@@ -42,11 +42,11 @@ pub(super) async fn look_up(session: &mut Session, settings: &Settings) -> Resul
 
 /// Waits until the slot is inactive. The server takes a moment to notice a stopped task.
 pub(super) async fn when_free(session: &mut Session, settings: &Settings) -> Result<Option<Slot>> {
-    let patience = settings.config.millis("slot.retry.delay.ms").saturating_mul(settings.config.count("slot.max.retries") as u32);
+    let max_wait = settings.config.millis("slot.retry.delay.ms").saturating_mul(settings.config.count("slot.max.retries") as u32);
     let start = Instant::now();
     loop {
         match look_up(session, settings).await? {
-            Some(Slot { user: Some(pid), .. }) if start.elapsed() >= patience => {
+            Some(Slot { user: Some(pid), .. }) if start.elapsed() >= max_wait => {
                 let used = format!("the replication slot {} is in use by the server's process {pid}", settings.slot());
                 return Err(ConnectError::retriable(format!("{used}: give each connector its own slot.name")));
             }

@@ -10,15 +10,15 @@ use std::sync::Arc;
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Record, Result, Value};
-use ottla_connector_capture::{Change, Events, Place, Snapshot, now_nanos};
-use ottla_wire::common::inert;
+use ottla_connector_capture::{Change, Events, ChangePosition, Snapshot, now_nanos};
+use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
 
-use super::catalog::{self, Listed, sql_name};
+use super::catalog::{self, PgTable, sql_name};
 use super::changes::Changes;
 use super::config::Settings;
 use super::coverage::Coverage;
-use super::narrowing::Narrowing;
+use super::narrowing::PublicationFilter;
 use super::outlet::Outlet;
 use super::pgoutput::{Cell, Tuple};
 use super::position::{Lsn, Position};
@@ -33,7 +33,7 @@ pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, ch
     let captured: Vec<_> = listed.iter().filter(|table| table.is_captured).map(|table| &table.id).collect();
     settings.filter.check_queries(&captured, |warning| changes.events.warn_once(warning))?;
     let repeated = repeated_tables(&mut session, settings, &mut changes.events).await?;
-    changes.events.place = Place::Snapshot;
+    changes.events.place = ChangePosition::Snapshot;
     for table in listed {
         if table.is_captured && !repeated.contains(&table.oid) && settings.filter.snapshots(&table.id)? {
             tables.push((settings.filter.rank(&table.id)?, table));
@@ -51,7 +51,7 @@ pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, ch
     }
     let (database, micros, xid) = (settings.database().to_owned(), now_nanos() / 1000, Some(next_xid.number(0) as u32));
     let provenance = Provenance { database, micros, xid, ..Provenance::default() };
-    let mut reading = Reading { session, lsn, provenance, settings, changes, outlet, held: None, records: Vec::new(), bytes: 0 };
+    let mut reading = SnapshotReader { session, lsn, provenance, settings, changes, outlet, held: None, records: Vec::new(), bytes: 0 };
     for (index, (_, table)) in tables.iter().enumerate() {
         reading.table(table, index == 0).await.map_err(|error| failure(error, table))?;
     }
@@ -68,25 +68,25 @@ async fn repeated_tables(session: &mut Session, settings: &Settings, events: &mu
     let streams = settings.config.string("snapshot.mode") != "initial_only";
     let Some(coverage) = Coverage::read(session, settings).await?.filter(|_| streams) else { return Ok(HashSet::new()) };
     let mut repeated = HashSet::new();
-    for (oid, receivers) in coverage.bystanders() {
-        let Some(Listed { id, .. }) = coverage.table(oid) else { continue };
+    for (oid, receivers) in coverage.routed_elsewhere() {
+        let Some(PgTable { id, .. }) = coverage.table(oid) else { continue };
         let are_read = receivers.iter().all(|receiver| settings.filter.snapshots(&receiver.id).unwrap_or(false));
-        if are_read && settings.filter.own_query(id).is_none() {
+        if are_read && settings.filter.query_override(id).is_none() {
             repeated.insert(oid);
         } else if settings.filter.snapshots(id)? {
             let problem = format!("a snapshot reads it, but its changes come under other names, such as {}", receivers[0].id);
-            let cure = "take the snapshot of those tables instead, or change the publication's publish_via_partition_root";
-            events.note(&Discrepancy::new("changes-under-another-name", id, problem, cure));
+            let suggested_fix = "take the snapshot of those tables instead, or change the publication's publish_via_partition_root";
+            events.note(&Discrepancy::new("changes-under-another-name", id, problem, suggested_fix));
         }
     }
     Ok(repeated)
 }
 
-fn failure(error: ConnectError, table: &Listed) -> ConnectError {
-    error.context(inert::line(&format!("in the snapshot of {}", table.id)))
+fn failure(error: ConnectError, table: &PgTable) -> ConnectError {
+    error.context(escape::line(&format!("in the snapshot of {}", table.id)))
 }
 
-struct Reading<'a> {
+struct SnapshotReader<'a> {
     session: Session,
     lsn: Lsn,
     provenance: Provenance,
@@ -99,12 +99,12 @@ struct Reading<'a> {
     bytes: usize,
 }
 
-impl Reading<'_> {
-    async fn table(&mut self, listed: &Listed, is_first: bool) -> Result<()> {
-        let own_query = self.settings.filter.own_query(&listed.id);
-        let narrowing = match own_query {
-            Some(_) => Narrowing::default(),
-            None => Narrowing::read(&mut self.session, self.settings, listed.oid).await?,
+impl SnapshotReader<'_> {
+    async fn table(&mut self, listed: &PgTable, is_first: bool) -> Result<()> {
+        let query_override = self.settings.filter.query_override(&listed.id);
+        let narrowing = match query_override {
+            Some(_) => PublicationFilter::default(),
+            None => PublicationFilter::read(&mut self.session, self.settings, listed.oid).await?,
         };
         let mut attributes = catalog::attributes(&mut self.session, listed.oid).await?;
         narrowing.choose_key(&mut attributes);
@@ -117,7 +117,7 @@ impl Reading<'_> {
         let filter = narrowing.filter.as_deref().unwrap_or("true");
         let select = format!("SELECT {} FROM {} WHERE {filter}", columns.join(", "), sql_name(&listed.id));
         self.check_unchanged(listed).await?;
-        self.session.begin(own_query.unwrap_or(&select)).await?;
+        self.session.begin(query_override.unwrap_or(&select)).await?;
 
         let (mut places, mut count) = (Vec::new(), 0u64);
         loop {
@@ -157,13 +157,13 @@ impl Reading<'_> {
                 _ => {}
             }
         }
-        tracing::info!("the snapshot has read {count} rows of {}", inert::line(&listed.id.to_string()));
+        tracing::info!("the snapshot has read {count} rows of {}", escape::line(&listed.id.to_string()));
         Ok(())
     }
 
     /// Locks a table against changes of its definition, and fails if one has come first. After a
     /// rewrite, such as a change of a column's type, an older transaction would see no rows.
-    async fn check_unchanged(&mut self, listed: &Listed) -> Result<()> {
+    async fn check_unchanged(&mut self, listed: &PgTable) -> Result<()> {
         let (name, oid) = (sql_name(&listed.id), listed.oid);
         self.session.query(&format!("SELECT FROM {name} LIMIT 0")).await?;
         let query = format!(

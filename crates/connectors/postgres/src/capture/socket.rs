@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_arrives_while_it_is_unwatched_is_read_afterwards() -> io::Result<()> {
+    async fn data_received_while_deregistered_is_not_lost() -> io::Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let mut socket = Socket::new(TcpStream::connect(listener.local_addr()?).await?);
         let (mut server, _) = listener.accept().await?;

@@ -5,23 +5,23 @@ use std::time::Duration;
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Record, Result, Value};
-use ottla_connector_capture::{Place, TableId};
-use ottla_wire::common::inert;
+use ottla_connector_capture::{ChangePosition, TableId};
+use ottla_wire::common::escape;
 use tokio::time::{Instant, timeout};
 
 use super::catalog::{self, Attribute, Types};
 use super::changes::Changes;
 use super::config::Settings;
 use super::incremental::Incremental;
-use super::link::{Link, QUERY_LIMIT};
+use super::link::{ReplicationLink, MIN_QUERY_TIMEOUT};
 use super::outlet::Outlet;
 use super::pgoutput::{self, Message, Relation, RowChange, Streamed};
 use super::position::Lsn;
 use super::reader::malformed;
 use super::session::{Session, reported};
-use super::survey::Survey;
-use super::tables::{Captured, attributes_then};
-use super::unchanged::{Answer, Answers, Lookup, wait_until_visible};
+use super::survey::CatalogMonitor;
+use super::tables::{Captured, attributes_at_change};
+use super::unchanged::{LookupResult, LookupCache, Lookup, wait_until_visible};
 use super::{drift, slot};
 use crate::connection::has_code;
 
@@ -30,7 +30,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Which part of the stream is wanted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum StreamRange {
     All,
     /// The changes committed before a snapshot's LSN.
     Before(Lsn),
@@ -40,10 +40,10 @@ pub(super) enum Part {
     RemovalsBefore(Lsn),
 }
 
-pub(super) async fn follow(part: Part, settings: &Settings, changes: &mut Changes, survey: &mut Survey, outlet: &mut Outlet) -> Result<()> {
+pub(super) async fn follow(part: StreamRange, settings: &Settings, changes: &mut Changes, survey: &mut CatalogMonitor, outlet: &mut Outlet) -> Result<()> {
     let mut catalog = settings.connect().await?;
-    let link = Link::open(settings, &mut catalog, changes.position.commit).await?;
-    let mut incremental = Incremental::new((part == Part::All).then(|| outlet.snapshots.clone()), settings, &mut catalog).await?;
+    let link = ReplicationLink::open(settings, &mut catalog, changes.position.commit).await?;
+    let mut incremental = Incremental::new((part == StreamRange::All).then(|| outlet.snapshots.clone()), settings, &mut catalog).await?;
     let mut stream = Stream {
         part,
         settings,
@@ -53,7 +53,7 @@ pub(super) async fn follow(part: Part, settings: &Settings, changes: &mut Change
         link,
         catalog: Some(catalog),
         answers: HashMap::new(),
-        failed_looks: 0,
+        failed_checks: 0,
         records: Vec::new(),
     };
     let result = stream.run(&mut incremental).await;
@@ -81,7 +81,7 @@ pub(super) async fn follow(part: Part, settings: &Settings, changes: &mut Change
 
 /// Matches the error code before PostgreSQL 18, and the warning code since.
 fn lacks_publication(report: &ConnectError, settings: &Settings) -> bool {
-    (has_code(report, "42704") || has_code(report, "55000")) && report.to_string().contains(&*inert::line(settings.publication()))
+    (has_code(report, "42704") || has_code(report, "55000")) && report.to_string().contains(&*escape::line(settings.publication()))
 }
 
 fn is_locked(error: &ConnectError) -> bool {
@@ -89,8 +89,8 @@ fn is_locked(error: &ConnectError) -> bool {
 }
 
 /// Drops the records that are not wanted, and returns whether the others have an offset.
-fn keep_wanted(part: Part, settings: &Settings, records: &mut Vec<Record>) -> bool {
-    let Part::RemovalsBefore(_) = part else { return true };
+fn keep_wanted(part: StreamRange, settings: &Settings, records: &mut Vec<Record>) -> bool {
+    let StreamRange::RemovalsBefore(_) = part else { return true };
     records.retain(|record| {
         let event = &record.value.value;
         match event.get("op").and_then(Value::as_str) {
@@ -106,7 +106,7 @@ fn keep_wanted(part: Part, settings: &Settings, records: &mut Vec<Record>) -> bo
 fn is_read_whole(event: &Value, settings: &Settings) -> bool {
     let name = |field: &str| event.get("source").and_then(|source| source.get(field)).and_then(Value::as_str).unwrap_or("").to_owned();
     let table = TableId::new(name("schema"), name("table"));
-    settings.filter.own_query(&table).is_none() && settings.filter.snapshots(&table).unwrap_or(false)
+    settings.filter.query_override(&table).is_none() && settings.filter.snapshots(&table).unwrap_or(false)
 }
 
 fn described(tables: &HashMap<u32, Option<Captured>>, relation: u32) -> Result<&Captured> {
@@ -114,26 +114,26 @@ fn described(tables: &HashMap<u32, Option<Captured>>, relation: u32) -> Result<&
 }
 
 struct Stream<'a> {
-    part: Part,
+    part: StreamRange,
     settings: &'a Settings,
     changes: &'a mut Changes,
-    survey: &'a mut Survey,
+    survey: &'a mut CatalogMonitor,
     outlet: &'a mut Outlet,
-    link: Link,
+    link: ReplicationLink,
     /// An ordinary session. It is dropped after an error.
     catalog: Option<Session>,
     /// The prefetched TOAST values, by table.
-    answers: HashMap<u32, Answers>,
+    answers: HashMap<u32, LookupCache>,
     /// The number of consecutive failed catalog checks.
-    failed_looks: u32,
+    failed_checks: u32,
     records: Vec<Record>,
 }
 
 impl Stream<'_> {
     async fn run(&mut self, incremental: &mut Incremental) -> Result<()> {
         let end = match self.part {
-            Part::All => Lsn(u64::MAX),
-            Part::Before(end) | Part::RemovalsBefore(end) => end,
+            StreamRange::All => Lsn(u64::MAX),
+            StreamRange::Before(end) | StreamRange::RemovalsBefore(end) => end,
         };
         let (mut sent, mut sent_at) = (self.changes.position, Instant::now());
         let beat = Some(self.settings.config.millis("heartbeat.interval.ms")).filter(|beat| !beat.is_zero());
@@ -177,7 +177,7 @@ impl Stream<'_> {
                 if self.changes.position.commit >= end {
                     return Ok(());
                 }
-                if incremental.has_turn(self.changes) {
+                if incremental.should_step(self.changes) {
                     break;
                 }
             }
@@ -189,13 +189,13 @@ impl Stream<'_> {
                     self.changes.events.warn_once(&format!("heartbeat.action.query has failed: {error}"));
                 }
             }
-            if self.part == Part::All && self.survey.is_due() {
-                self.look().await?;
+            if self.part == StreamRange::All && self.survey.is_due() {
+                self.check_catalog().await?;
             }
             let position = keep_wanted(self.part, self.settings, &mut self.records).then_some(self.changes.position);
-            let has_news = position.is_some_and(|position| position != sent || !self.outlet.waiting().is_empty());
-            let has_chunk_news = position.is_some() && self.outlet.snapshots.has_news();
-            if !self.records.is_empty() || has_chunk_news || (has_news && sent_at.elapsed() >= IDLE_INTERVAL) {
+            let is_dirty = position.is_some_and(|position| position != sent || !self.outlet.waiting().is_empty());
+            let has_chunk_updates = position.is_some() && self.outlet.snapshots.is_dirty();
+            if !self.records.is_empty() || has_chunk_updates || (is_dirty && sent_at.elapsed() >= IDLE_INTERVAL) {
                 self.outlet.doubts = self.changes.doubts.settle(self.changes.position.commit);
                 let room = Vec::with_capacity(self.records.len());
                 let batch = self.outlet.batch(std::mem::replace(&mut self.records, room), position);
@@ -212,7 +212,7 @@ impl Stream<'_> {
     fn notice(&mut self, notice: ConnectError) -> Result<()> {
         match (lacks_publication(&notice, self.settings), self.part) {
             // The snapshot that follows has the rows of the changes that the server skips.
-            (true, Part::RemovalsBefore(_)) => {}
+            (true, StreamRange::RemovalsBefore(_)) => {}
             (true, _) => return Err(notice),
             (false, _) => self.changes.events.warn_once(&format!("the server warns: {notice}")),
         }
@@ -221,7 +221,7 @@ impl Stream<'_> {
 
     /// Handles a row change. Returns the size of the values read from its table.
     async fn row(&mut self, lsn: Lsn, relation: u32, change: RowChange<'_>) -> Result<usize> {
-        self.changes.events.place = Place::Lsn(lsn.0);
+        self.changes.events.place = ChangePosition::Lsn(lsn.0);
         let captured = self.changes.tables.get(&relation).and_then(Option::as_ref);
         if let Some(captured) = captured {
             self.changes.doubts.see(relation, captured, &change, &self.changes.events);
@@ -232,13 +232,13 @@ impl Stream<'_> {
         let answer = self.answer(relation, &lookup).await?;
         let (mut change, Changes { tables, events, doubts, .. }) = (change, &mut *self.changes);
         let captured = described(tables, relation)?;
-        lookup.doubt(&answer, relation, captured, doubts, events);
+        lookup.track_unverified(&answer, relation, captured, doubts, events);
         let bytes = lookup.fill(&answer, &mut change, captured, events)?;
         self.changes.apply(lsn, Message::Row { relation, change }, &mut self.records).map(|()| bytes)
     }
 
     async fn describe(&mut self, relation: Relation) -> Result<()> {
-        if self.part == Part::All {
+        if self.part == StreamRange::All {
             self.survey.described(&relation);
         }
         let mut captured = None;
@@ -251,7 +251,7 @@ impl Stream<'_> {
             let table = Captured::new(relation.id, attributes, types, &self.changes.forms, &mut self.changes.events)?;
             table.check_generated(&now, &mut self.changes.events)?;
             let is_key_unknown = now.is_empty() && relation.identity == b'f';
-            if table.table.key_columns.is_empty() && (is_key_unknown || now.iter().any(|it| it.key_place.is_some())) {
+            if table.table.key_columns.is_empty() && (is_key_unknown || now.iter().any(|it| it.key_position.is_some())) {
                 let (id, events) = (&table.table.id, &self.changes.events);
                 let cause = if is_key_unknown {
                     "it has been dropped, so its key is unknown"
@@ -259,7 +259,7 @@ impl Stream<'_> {
                     "it has got a key that its older changes lack"
                 };
                 let problem = format!("{cause}; those changes have none, and their deletes remove no row from a sink");
-                events.note(&Discrepancy::new("changes-without-key", id, problem, events.refill(id)));
+                events.note(&Discrepancy::new("changes-without-key", id, problem, events.refill_advice(id)));
             }
             captured = Some(table);
         }
@@ -283,13 +283,13 @@ impl Stream<'_> {
             self.changes.events.note(&drift::dropped(&relation.id, &self.changes.events));
             now = catalog::attributes_by_name(&mut session, &relation.id).await?;
         }
-        let attributes = attributes_then(relation, &now);
+        let attributes = attributes_at_change(relation, &now);
         let types = catalog::types(&mut session, &attributes).await?;
         self.catalog = Some(session);
         Ok((now, attributes, types))
     }
 
-    async fn answer(&mut self, relation: u32, lookup: &Lookup) -> Result<Answer> {
+    async fn answer(&mut self, relation: u32, lookup: &Lookup) -> Result<LookupResult> {
         let answers = self.answers.entry(relation).or_default();
         if let Some(answer) = answers.take(lookup) {
             return Ok(answer);
@@ -318,7 +318,7 @@ impl Stream<'_> {
             fetched => fetched,
         };
         let doing =
-            |error: ConnectError| error.context(inert::line(&format!("cannot read an unchanged large value from {}", captured.table.id)));
+            |error: ConnectError| error.context(escape::line(&format!("cannot read an unchanged large value from {}", captured.table.id)));
         let (answer, session) = fetched.map_err(doing)?;
         self.catalog = Some(session);
         Ok(answer)
@@ -332,24 +332,24 @@ impl Stream<'_> {
     }
 
     /// Checks the catalog. A failure is only reported, and each retry gets a longer timeout.
-    async fn look(&mut self) -> Result<()> {
-        let (began, limit) = (Instant::now(), QUERY_LIMIT * (1 << self.failed_looks.min(6)));
+    async fn check_catalog(&mut self) -> Result<()> {
+        let (began, limit) = (Instant::now(), MIN_QUERY_TIMEOUT * (1 << self.failed_checks.min(6)));
         let (settings, idle) = (self.settings, self.catalog.take());
-        let look = async {
+        let check_catalog = async {
             let mut session = match idle {
                 Some(session) => session,
                 None => settings.connect().await?,
             };
-            self.survey.look(&mut session, settings, self.changes, false).await.map(|()| session)
+            self.survey.check_catalog(&mut session, settings, self.changes, false).await.map(|()| session)
         };
-        let looked = self.link.during(self.outlet, timeout(limit, look)).await?;
+        let looked = self.link.during(self.outlet, timeout(limit, check_catalog)).await?;
         let mut interval = settings.config.millis("status.update.interval.ms");
         match looked.unwrap_or_else(|_| Err(ConnectError::retriable("the server has not answered in time"))) {
-            Ok(session) => (self.catalog, self.failed_looks) = (Some(session), 0),
+            Ok(session) => (self.catalog, self.failed_checks) = (Some(session), 0),
             // The server or a firewall may have ended the session while it was idle.
-            Err(_) if self.failed_looks == 0 => (interval, self.failed_looks) = (Duration::ZERO, 1),
+            Err(_) if self.failed_checks == 0 => (interval, self.failed_checks) = (Duration::ZERO, 1),
             Err(error) => {
-                self.failed_looks = self.failed_looks.saturating_add(1);
+                self.failed_checks = self.failed_checks.saturating_add(1);
                 self.changes.events.warn_once(&format!("cannot check the tables for changes that have no events: {error}"));
             }
         }

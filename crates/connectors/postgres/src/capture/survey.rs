@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use ottla_connect_api::{JsonMap, Result};
-use ottla_connector_capture::{Events, Place, TableId};
+use ottla_connector_capture::{Events, ChangePosition, TableId};
 use tokio::time::Instant;
 
 use super::baseline::{self, Baseline, digest};
@@ -19,11 +19,11 @@ use super::session::{Session, literal};
 use super::{conditions, publication};
 
 /// A check blocks the stream, so the next one waits this multiple of its duration.
-const REST: u32 = 10;
+const IDLE_FACTOR: u32 = 10;
 /// An offset must fit into a record.
 const MAX_OFFSET_BYTES: usize = 512 << 10;
 
-pub(super) struct Survey {
+pub(super) struct CatalogMonitor {
     baseline: Option<Baseline>,
     is_stored: bool,
     evidence: Evidence,
@@ -35,11 +35,11 @@ pub(super) struct Survey {
     due: Instant,
 }
 
-impl Survey {
+impl CatalogMonitor {
     /// Without a baseline, the first check creates one.
-    pub(super) fn new(baseline: Option<Baseline>) -> Survey {
+    pub(super) fn new(baseline: Option<Baseline>) -> CatalogMonitor {
         let (now, is_stored) = (Instant::now(), baseline.is_some());
-        Survey { is_stored, baseline, evidence: Evidence::default(), ahead: HashSet::new(), horizon: None, earliest: now, due: now }
+        CatalogMonitor { is_stored, baseline, evidence: Evidence::default(), ahead: HashSet::new(), horizon: None, earliest: now, due: now }
     }
 
     pub(super) fn is_due(&self) -> bool {
@@ -48,7 +48,7 @@ impl Survey {
 
     /// Schedules the next check, after one that started at `began`.
     pub(super) fn rest(&mut self, began: Instant, interval: Duration) {
-        self.earliest = Instant::now() + began.elapsed() * REST;
+        self.earliest = Instant::now() + began.elapsed() * IDLE_FACTOR;
         let interval = if self.evidence.suspects.is_empty() { interval } else { interval.min(Duration::from_secs(1)) };
         self.due = self.earliest.max(began + interval);
     }
@@ -82,7 +82,7 @@ impl Survey {
     }
 
     /// Runs one check, which is safe to cancel and retry. `is_read_next` means a snapshot follows.
-    pub(super) async fn look(
+    pub(super) async fn check_catalog(
         &mut self,
         session: &mut Session,
         settings: &Settings,
@@ -118,19 +118,19 @@ impl Survey {
             };
             let comparison = Comparison { session, coverage: &coverage, events, forms, evidence, reached, horizon, drift };
             drift = comparison.run(before, &mut now, &details).await?;
-            let named_anew = now.tables.iter().filter(|(oid, known)| before.tables.get(oid).is_none_or(|old| old.name != known.name));
-            self.ahead.extend(named_anew.map(|(oid, _)| *oid));
+            let renamed = now.tables.iter().filter(|(oid, known)| before.tables.get(oid).is_none_or(|old| old.name != known.name));
+            self.ahead.extend(renamed.map(|(oid, _)| *oid));
         }
         if is_read_next {
             let mut read = HashSet::new();
             for known in now.tables.values().filter(|known| settings.filter.snapshots(&known.name).unwrap_or(false)) {
                 read.insert(events.read_again(&known.name));
             }
-            drift.found.retain(|found| !read.contains(&found.cure));
+            drift.found.retain(|found| !read.contains(&found.suggested_fix));
         }
         // The partitions of a table all give the same finding.
         let mut entered = HashSet::new();
-        events.place = Place::Lsn(reached.0);
+        events.place = ChangePosition::Lsn(reached.0);
         drift.found.iter().filter(|it| entered.insert((it.kind, &it.table, &it.column))).for_each(|found| events.record(found));
 
         let truncated_earlier = std::mem::take(&mut self.evidence.truncated);

@@ -4,17 +4,17 @@ use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
 use ottla_connector_capture::types::Converted;
 use ottla_connector_capture::{Column, Events, Flavor, Reselect, Snapshot, Source, Table, TableId};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
 
 use super::catalog::{Attribute, Types, sql_name};
-use super::kinds::{self, Forms, Kind};
+use super::kinds::{self, ValueModes, Kind};
 use super::pgoutput::{Cell, Relation, Tuple};
 use super::position::Lsn;
 use super::reader::malformed;
 use super::{defaults, losses, values};
 
-pub(super) fn flavor(forms: &Forms) -> Flavor {
+pub(super) fn flavor(forms: &ValueModes) -> Flavor {
     let (text, long) = (Type::String, Type::Int64);
     let fields =
         [("schema", &text), ("table", &text), ("txId", &long), ("lsn", &long), ("xmin", &long), ("origin", &text), ("origin_lsn", &long)];
@@ -62,7 +62,7 @@ impl Provenance {
 
 /// Returns the columns that a table had at the time of a change. The stream has their names and
 /// types, and the primary key. The rest can only come from the catalog as it is `now`.
-pub(super) fn attributes_then(relation: &Relation, now: &[Attribute]) -> Vec<Attribute> {
+pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Vec<Attribute> {
     let mut attributes = Vec::new();
     let sent: Vec<&Attribute> =
         now.iter().filter(|it| !it.is_generated || relation.columns.iter().any(|sent| sent.name == it.name)).collect();
@@ -73,7 +73,7 @@ pub(super) fn attributes_then(relation: &Relation, now: &[Attribute]) -> Vec<Att
             relation.identity == b'f' && it.type_oid == column.type_oid && relation.columns.iter().all(|other| other.name != it.name)
         };
         let renamed =
-            || sent.get(place).filter(is_renamed).filter(|it| it.key_place.is_some()).map(|it| Attribute::clone(it)).unwrap_or_default();
+            || sent.get(place).filter(is_renamed).filter(|it| it.key_position.is_some()).map(|it| Attribute::clone(it)).unwrap_or_default();
         let mut attribute = now.iter().find(|it| it.name == column.name).cloned().unwrap_or_else(renamed);
         if attribute.type_oid != column.type_oid {
             attribute.default.clear();
@@ -82,16 +82,16 @@ pub(super) fn attributes_then(relation: &Relation, now: &[Attribute]) -> Vec<Att
         let (name, type_oid, modifier, in_identity) = (column.name.clone(), column.type_oid, column.modifier, column.in_identity);
         attributes.push(Attribute { name, type_oid, modifier, in_identity, ..attribute });
     }
-    let key_size = |attributes: &[Attribute]| attributes.iter().filter(|it| it.key_place.is_some()).count();
+    let key_size = |attributes: &[Attribute]| attributes.iter().filter(|it| it.key_position.is_some()).count();
     let is_whole = key_size(&attributes) == key_size(now);
     let is_other_key = match relation.identity {
-        b'd' => attributes.iter().any(|it| it.in_identity) && attributes.iter().any(|it| it.in_identity != it.key_place.is_some()),
+        b'd' => attributes.iter().any(|it| it.in_identity) && attributes.iter().any(|it| it.in_identity != it.key_position.is_some()),
         b'i' => key_size(now) == 0,
         _ => false,
     };
     if is_other_key || !is_whole {
         for attribute in &mut attributes {
-            attribute.key_place = (attribute.in_identity && relation.identity != b'f').then_some(1);
+            attribute.key_position = (attribute.in_identity && relation.identity != b'f').then_some(1);
         }
     }
     attributes
@@ -102,16 +102,16 @@ fn type_name<'a>(attribute: &Attribute, types: &'a Types) -> &'a str {
 }
 
 /// Returns the schema of a column, unless events leave it out.
-fn schema_of(attribute: &Attribute, kind: &Kind, types: &Types, forms: &Forms, is_key: bool) -> Option<SchemaRef> {
+fn schema_of(attribute: &Attribute, kind: &Kind, types: &Types, forms: &ValueModes, is_key: bool) -> Option<SchemaRef> {
     let mut schema = kind.schema(forms)?.with_optional(!attribute.is_required);
     schema.default = defaults::default_of(type_name(attribute, types), kind, &schema.clone().into(), forms, &attribute.default, is_key);
     Some(schema.into())
 }
 
 /// Returns whether the schema of a column has exactly this value, or this null, as its default.
-pub(super) fn has_default(attribute: &Attribute, types: &Types, forms: &Forms, text: Option<&str>) -> bool {
+pub(super) fn has_default(attribute: &Attribute, types: &Types, forms: &ValueModes, text: Option<&str>) -> bool {
     let kind = kinds::resolve(types, attribute.type_oid, attribute.modifier).kind;
-    let Some(schema) = schema_of(attribute, &kind, types, forms, attribute.key_place.is_some()) else { return true };
+    let Some(schema) = schema_of(attribute, &kind, types, forms, attribute.key_position.is_some()) else { return true };
     let Some(text) = text else { return schema.default.is_none() };
     let value = values::convert(&kind, &schema, forms, text);
     losses::loss(&kind, forms, text).is_none() && value.is_ok_and(|value| schema.default == Some(value))
@@ -137,14 +137,14 @@ pub(super) struct Captured {
 }
 
 impl Captured {
-    pub(super) fn new(id: TableId, attributes: Vec<Attribute>, types: Types, forms: &Forms, events: &mut Events) -> Result<Captured> {
+    pub(super) fn new(id: TableId, attributes: Vec<Attribute>, types: Types, forms: &ValueModes, events: &mut Events) -> Result<Captured> {
         let (mut columns, mut conversions) = (Vec::new(), Vec::new());
         for attribute in &attributes {
             let (name, type_name) = (attribute.name.clone(), type_name(attribute, &types).to_owned());
-            let kinds::Resolved { kind, size: (length, scale) } = kinds::resolve(&types, attribute.type_oid, attribute.modifier);
-            let is_key = attribute.key_place.is_some() || events.chooses_for_key(&id, &name)?;
+            let kinds::ResolvedType { kind, size: (length, scale) } = kinds::resolve(&types, attribute.type_oid, attribute.modifier);
+            let is_key = attribute.key_position.is_some() || events.chooses_for_key(&id, &name)?;
             let schema = schema_of(attribute, &kind, &types, forms, is_key);
-            if let Some(misfit) = misfit(&id, attribute, &types, &kind, schema.is_some(), events)
+            if let Some(misfit) = type_discrepancy(&id, attribute, &types, &kind, schema.is_some(), events)
                 && events.includes_column(&id, &name)?
             {
                 events.note(&misfit.in_column(&name));
@@ -154,8 +154,8 @@ impl Captured {
             conversions.push(Conversion { absent, may_lose: losses::is_possible(&kind, forms), has_placeholder, kind });
             columns.push(Column { name, schema, type_name, length: Some(length), scale: Some(scale) });
         }
-        let mut key: Vec<usize> = (0..attributes.len()).filter(|&index| attributes[index].key_place.is_some()).collect();
-        key.shared_sort_by_key(|&index| attributes[index].key_place);
+        let mut key: Vec<usize> = (0..attributes.len()).filter(|&index| attributes[index].key_position.is_some()).collect();
+        key.shared_sort_by_key(|&index| attributes[index].key_position);
         let table = events.table(id, &columns, &key)?;
         if !table.has_chosen_key && key.iter().any(|&index| !attributes[index].is_required) {
             let problem = "its key is a unique index that allows nulls, so rows with a null share a key";
@@ -174,18 +174,18 @@ impl Captured {
     /// Reports the generated columns that the table has `now`, and that its changes lack.
     pub(super) fn check_generated(&self, now: &[Attribute], events: &mut Events) -> Result<()> {
         let id = &self.table.id;
-        for Attribute { name, key_place, .. } in
+        for Attribute { name, key_position, .. } in
             now.iter().filter(|it| it.is_generated && self.attributes.iter().all(|own| own.name != it.name))
         {
             // With part of the key missing, compaction would treat different rows as one.
-            if key_place.is_some() && !self.table.has_chosen_key {
+            if key_position.is_some() && !self.table.has_chosen_key {
                 let problem = format!("the key of {id} has the generated column {name}, which the server does not send");
-                return Err(ConnectError::config(inert::line(&format!("{problem}: name other columns in message.key.columns"))));
+                return Err(ConnectError::config(escape::line(&format!("{problem}: name other columns in message.key.columns"))));
             }
             if events.includes_column(id, name)? {
-                let cure = "put it into column.exclude.list; from PostgreSQL 18 on, a publication with publish_generated_columns = stored \
+                let suggested_fix = "put it into column.exclude.list; from PostgreSQL 18 on, a publication with publish_generated_columns = stored \
                             sends a stored one";
-                events.note(&Discrepancy::new("generated-column", id, "it is generated, so only a snapshot has it", cure).in_column(name));
+                events.note(&Discrepancy::new("generated-column", id, "it is generated, so only a snapshot has it", suggested_fix).in_column(name));
             }
         }
         Ok(())
@@ -193,7 +193,7 @@ impl Captured {
 
     /// If `row` has nulls in required columns, returns a version in which they are optional, as
     /// they were when the row was written.
-    pub(super) fn relaxed_for(&self, row: &Tuple<'_>, forms: &Forms, events: &mut Events) -> Result<Option<Captured>> {
+    pub(super) fn relaxed_for(&self, row: &Tuple<'_>, forms: &ValueModes, events: &mut Events) -> Result<Option<Captured>> {
         if row.cells.len() != self.attributes.len() {
             return Err(malformed());
         }
@@ -220,8 +220,8 @@ impl Captured {
         let (cell, stand_in) = if self.conversions[index].has_placeholder { (Cell::Gone, "the placeholder") } else { (Cell::Null, "null") };
         let problem =
             format!("an update has {stand_in} for an unchanged large value, because its row was deleted or moved before it was read");
-        let cure = format!("the later event corrects a copy; {} puts such values into the log", self.full_identity());
-        events.record(&self.discrepancy("value-of-removed-row", index, problem, cure));
+        let suggested_fix = format!("the later event corrects a copy; {} puts such values into the log", self.full_identity());
+        events.record(&self.discrepancy("value-of-removed-row", index, problem, suggested_fix));
         cell
     }
 
@@ -231,16 +231,16 @@ impl Captured {
             true => format!("set reselect.null.values=false, and run {}", self.full_identity()),
             false => format!("run {}", self.full_identity()),
         };
-        let cure = format!("the later event corrects a copy; to get each event's own value, {remedy}");
-        events.record(&self.discrepancy("value-of-later-change", index, problem, cure));
+        let suggested_fix = format!("the later event corrects a copy; to get each event's own value, {remedy}");
+        events.record(&self.discrepancy("value-of-later-change", index, problem, suggested_fix));
     }
 
     pub(super) fn full_identity(&self) -> String {
         format!("ALTER TABLE {} REPLICA IDENTITY FULL", sql_name(&self.table.id))
     }
 
-    fn discrepancy(&self, kind: &'static str, index: usize, problem: impl Into<String>, cure: String) -> Discrepancy {
-        Discrepancy::new(kind, &self.table.id, problem, cure).in_column(&self.attributes[index].name)
+    fn discrepancy(&self, kind: &'static str, index: usize, problem: impl Into<String>, suggested_fix: String) -> Discrepancy {
+        Discrepancy::new(kind, &self.table.id, problem, suggested_fix).in_column(&self.attributes[index].name)
     }
 
     fn record_placeholder(&self, index: usize, events: &Events) {
@@ -248,22 +248,22 @@ impl Captured {
             true => "let the connector's user read the table",
             false => "remove unavailable.value.placeholder and post.processors",
         };
-        let cure = format!("{remedy}, or run {}; then {}", self.full_identity(), events.read_again(&self.table.id));
+        let suggested_fix = format!("{remedy}, or run {}; then {}", self.full_identity(), events.read_again(&self.table.id));
         events.record(&self.discrepancy(
             "placeholder",
             index,
             "an update has the placeholder for a large value that it has not changed",
-            cure,
+            suggested_fix,
         ));
     }
 
     fn record_loss(&self, index: usize, loss: losses::Loss, events: &Events) {
-        let cure = format!("{}; then {}", loss.remedy, events.read_again(&self.table.id));
-        events.record(&self.discrepancy(loss.kind, index, loss.problem, cure));
+        let suggested_fix = format!("{}; then {}", loss.remedy, events.read_again(&self.table.id));
+        events.record(&self.discrepancy(loss.kind, index, loss.problem, suggested_fix));
     }
 
     /// Converts a row that [`Captured::relaxed_for`] has seen.
-    pub(super) fn values(&self, cells: &[Cell<'_>], forms: &Forms, events: &mut Events) -> Result<Vec<Value>> {
+    pub(super) fn values(&self, cells: &[Cell<'_>], forms: &ValueModes, events: &mut Events) -> Result<Vec<Value>> {
         let mut row = Vec::with_capacity(cells.len());
         for (index, cell) in cells.iter().enumerate().take(self.conversions.len()) {
             row.push(self.value(index, *cell, forms, events).or_else(|reason| events.unconvertible(&self.table, index, reason))?);
@@ -271,7 +271,7 @@ impl Captured {
         Ok(row)
     }
 
-    fn value(&self, index: usize, cell: Cell<'_>, forms: &Forms, events: &Events) -> Converted {
+    fn value(&self, index: usize, cell: Cell<'_>, forms: &ValueModes, events: &Events) -> Converted {
         let Some(schema) = self.table.columns[index].schema.as_ref().filter(|_| self.table.needs(index)) else { return Ok(Value::Null) };
         let Conversion { kind, absent, may_lose, .. } = &self.conversions[index];
         match cell {
@@ -300,7 +300,7 @@ impl Captured {
 }
 
 /// Returns why the events lack a column, or have it in another form than its type's.
-fn misfit(id: &TableId, attribute: &Attribute, types: &Types, kind: &Kind, has_schema: bool, events: &Events) -> Option<Discrepancy> {
+fn type_discrepancy(id: &TableId, attribute: &Attribute, types: &Types, kind: &Kind, has_schema: bool, events: &Events) -> Option<Discrepancy> {
     if !types.by_oid.contains_key(&attribute.type_oid) {
         let problem = "its former type has been dropped, so older changes have its text";
         return Some(Discrepancy::new("dropped-type", id, problem, events.read_again(id)));
@@ -319,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_that_the_config_chooses_gets_no_default_that_debezium_lacks() {
+    fn custom_key_columns_get_only_debeziums_defaults() {
         use super::super::catalog::{PgType, Shape};
         use super::super::{changes::Changes, config::test_settings};
 
@@ -339,13 +339,13 @@ mod tests {
         let column =
             |name: &str| crate::capture::pgoutput::RelationColumn { in_identity: true, name: name.into(), type_oid: 23, modifier: -1 };
         let relation = Relation { oid: 1, id: TableId::new("s", "t"), identity: b'f', columns: vec![column("id"), column("v")] };
-        let now = [("number", Some(1)), ("v", None)].map(|(name, key_place)| Attribute {
+        let now = [("number", Some(1)), ("v", None)].map(|(name, key_position)| Attribute {
             name: name.into(),
             type_oid: 23,
-            key_place,
+            key_position,
             ..Attribute::default()
         });
-        let then = attributes_then(&relation, &now);
-        assert_eq!(then.iter().map(|it| (it.name.as_str(), it.key_place)).collect::<Vec<_>>(), [("id", Some(1)), ("v", None)]);
+        let then = attributes_at_change(&relation, &now);
+        assert_eq!(then.iter().map(|it| (it.name.as_str(), it.key_position)).collect::<Vec<_>>(), [("id", Some(1)), ("v", None)]);
     }
 }

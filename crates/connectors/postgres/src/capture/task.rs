@@ -12,13 +12,13 @@ use tokio::time::timeout;
 use super::baseline::{self, Baseline};
 use super::changes::Changes;
 use super::config::Settings;
-use super::doubts::Doubts;
+use super::unverified::UnverifiedValues;
 use super::outlet::Outlet;
 use super::plan::{self, Plan};
 use super::position::{self, LOST, Lsn, Position};
 use super::snapshot;
-use super::stream::{self, Part};
-use super::survey::Survey;
+use super::stream::{self, StreamRange};
+use super::survey::CatalogMonitor;
 use crate::connection::has_code;
 
 const POLL_WAIT: Duration = Duration::from_millis(250);
@@ -38,10 +38,10 @@ impl CaptureTask {
         let stored = offsets.get(&partition).map(Position::from_offset).transpose()?.flatten();
         let mut changes = Changes::new(&settings, &context)?;
         let tables = baseline::partition(settings.config.string("topic.prefix"));
-        let mut survey = Survey::new(offsets.get(&tables).and_then(Baseline::from_offset));
+        let mut survey = CatalogMonitor::new(offsets.get(&tables).and_then(Baseline::from_offset));
         let known_gap = offsets.get(&partition).and_then(|offset| offset.get(LOST)).and_then(|reason| reason.as_str());
         let plan = plan::make(&settings, &context, stored, known_gap, &mut changes, &mut survey).await?;
-        changes.doubts = plan.resume.and(offsets.get(&partition)).map(Doubts::from_offset).unwrap_or_default();
+        changes.doubts = plan.resume.and(offsets.get(&partition)).map(UnverifiedValues::from_offset).unwrap_or_default();
 
         let (sender, batches) = mpsc::channel(1);
         let (stored, receiver) = watch::channel(plan.resume.map_or(Lsn(0), |position| position.commit));
@@ -71,7 +71,7 @@ async fn run(
     settings: &Settings,
     context: &Context,
     mut changes: Changes,
-    mut survey: Survey,
+    mut survey: CatalogMonitor,
     outlet: &mut Outlet,
 ) -> Result<()> {
     if let Some((position, reason)) = plan.loss {
@@ -88,7 +88,7 @@ async fn run(
         match Box::pin(stream::follow(part, settings, &mut changes, &mut survey, outlet)).await {
             // The server cannot decode changes that are older than the publication. Without this,
             // a slot that an administrator has made first would never get to its snapshot.
-            Err(error) if matches!(part, Part::RemovalsBefore(_)) && has_code(&error, "42704") => {
+            Err(error) if matches!(part, StreamRange::RemovalsBefore(_)) && has_code(&error, "42704") => {
                 changes = Changes::new(settings, context)?
             }
             result => result?,
@@ -97,7 +97,7 @@ async fn run(
     if let Some((session, lsn)) = plan.snapshot {
         snapshot::take(session, lsn, settings, &mut changes, outlet).await?;
     }
-    if plan.streams { Box::pin(stream::follow(Part::All, settings, &mut changes, &mut survey, outlet)).await } else { Ok(()) }
+    if plan.streams { Box::pin(stream::follow(StreamRange::All, settings, &mut changes, &mut survey, outlet)).await } else { Ok(()) }
 }
 
 #[async_trait]

@@ -151,7 +151,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics(text in r#"([-+:. {},"\\'(ü]|=>|[0-9]{1,11}| BC| days){0,12}"#) {
+        fn arbitrary_input_never_panics(text in r#"([-+:. {},"\\'(ü]|=>|[0-9]{1,11}| BC| days){0,12}"#) {
             let _ = (date(&text), time(&text), timestamp(&text), interval(&text), bits(&text));
             let _ = (array(&text, ','), hstore(&text), money(&text, 2));
         }

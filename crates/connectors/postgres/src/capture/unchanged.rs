@@ -2,7 +2,7 @@
 //! or null would overwrite them in a sink.
 //!
 //! A lookup returns the current value. If it is newer than the update, its change follows in the
-//! stream, so a sink converges, and `doubts` records it in the ledger. It must never be older, so a
+//! stream, so a sink converges, and `unverified` records it in the ledger. It must never be older, so a
 //! result counts only if its query saw the update's transaction.
 //!
 //! One round trip also prefetches for buffered changes of the same table. It never reads two
@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use ottla_connect_api::{ConnectError, ErrorKind, Result};
 use ottla_connector_capture::Events;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use tokio::time::{Instant, sleep};
 
 use super::catalog::{LOG_END, sql_name};
-use super::doubts::{self, Doubts};
+use super::unverified::{self, UnverifiedValues};
 use super::pgoutput::{self, Cell, Message, RowChange, Streamed};
 use super::position::Lsn;
 use super::session::{Session, literal};
@@ -26,12 +26,12 @@ use super::tables::Captured;
 use crate::connection::{has_code, quoted};
 
 /// Keepalives may go unanswered meanwhile, so this is well below `wal_sender_timeout`.
-const VISIBILITY_LIMIT: Duration = Duration::from_secs(10);
+const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum lookups per round trip, and the approximate byte limit of their results.
 const MAX_LOOKUPS: usize = 256;
 const MAX_BYTES: usize = 512 << 10;
 /// The backoff after a permission error, so that not every update is logged by the server.
-const DENIAL: Duration = Duration::from_secs(1);
+const DENIED_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The query for the values that one change lacks.
 #[derive(Clone, PartialEq)]
@@ -53,7 +53,7 @@ pub(super) struct Lookup {
 
 /// Which change wrote the row version that a lookup found.
 #[derive(Clone, Copy)]
-pub(super) enum Writer {
+pub(super) enum WrittenBy {
     /// The change itself.
     Change,
     /// That change, or a later one of its transaction.
@@ -65,9 +65,9 @@ pub(super) enum Writer {
 }
 
 #[derive(Clone)]
-pub(super) enum Answer {
+pub(super) enum LookupResult {
     /// A value for each of the lookup's columns.
-    Row(Vec<Option<Vec<u8>>>, Writer),
+    Row(Vec<Option<Vec<u8>>>, WrittenBy),
     Gone,
     Unreadable(String),
 }
@@ -84,7 +84,7 @@ impl Lookup {
         if new.cells.len() != attributes.len() || !(captured.reselects_nulls || new.cells.contains(&Cell::Unchanged)) {
             return None;
         }
-        let cell = |index: usize| doubts::logged(old, new, index);
+        let cell = |index: usize| unverified::logged(old, new, index);
         let is_wanted = |&index: &usize| match cell(index) {
             Cell::Unchanged => captured.reselects[index].if_unavailable,
             Cell::Null => captured.reselects[index].if_null,
@@ -109,7 +109,7 @@ impl Lookup {
         // A partitioned table may claim a full identity that its partition does not have.
         let (key, texts) = key_of(&|index| uses_event_key && captured.table.key_columns.contains(&index))
             .or_else(|| key_of(&|index| attributes[index].in_identity))
-            .or_else(|| key_of(&|index| attributes[index].key_place.is_some()))?;
+            .or_else(|| key_of(&|index| attributes[index].key_position.is_some()))?;
 
         let typed = columns.iter().filter(|&&index| !captured.takes_any_text(index));
         let same_types: String =
@@ -117,7 +117,7 @@ impl Lookup {
         let list: Vec<String> = columns.iter().map(|&index| name(index)).collect();
         let values = format!("true{same_types}, {}", list.join(", "));
         let nulls = columns.iter().copied().filter(|&index| cell(index) == Cell::Null).collect();
-        let digest = doubts::digest(key.iter().map(|&index| cell(index)))?;
+        let digest = unverified::digest(key.iter().map(|&index| cell(index)))?;
         let condition = texts.iter().map(|(name, text)| format!("{name} = {text}")).collect::<Vec<_>>().join(" AND ");
         // A cast to text would not print every type as the stream does.
         let same_texts: Vec<String> = texts.iter().map(|(name, text)| format!(r#"format('%s', {name}) COLLATE "C" = {text}"#)).collect();
@@ -126,16 +126,16 @@ impl Lookup {
     }
 
     /// Records result values known to be from another change, and tracks those that may be.
-    pub(super) fn doubt(&self, answer: &Answer, oid: u32, captured: &Captured, doubts: &mut Doubts, events: &Events) {
-        let Answer::Row(values, writer) = answer else { return };
+    pub(super) fn track_unverified(&self, answer: &LookupResult, oid: u32, captured: &Captured, doubts: &mut UnverifiedValues, events: &Events) {
+        let LookupResult::Row(values, writer) = answer else { return };
         let name = |&index: &usize| captured.attributes[index].name.clone();
         for (index, value) in self.columns.iter().zip(values) {
             let end = match (self.nulls.contains(index), value, writer) {
-                (true, None, _) | (false, Some(_), Writer::Change) => continue,
-                (false, Some(_), Writer::Transaction) => doubts.own_end(),
-                (false, Some(_), Writer::Before(end)) => *end,
+                (true, None, _) | (false, Some(_), WrittenBy::Change) => continue,
+                (false, Some(_), WrittenBy::Transaction) => doubts.own_end(),
+                (false, Some(_), WrittenBy::Before(end)) => *end,
                 // A null in the log is the row's own, and a large value is never null.
-                (true, Some(_), _) | (false, None, _) | (false, Some(_), Writer::Other) => {
+                (true, Some(_), _) | (false, None, _) | (false, Some(_), WrittenBy::Other) => {
                     captured.record_later_value(*index, events);
                     continue;
                 }
@@ -147,27 +147,27 @@ impl Lookup {
     /// Fills a change with the lookup's result, and returns the number of bytes added.
     pub(super) fn fill<'a>(
         &self,
-        answer: &'a Answer,
+        answer: &'a LookupResult,
         change: &mut RowChange<'a>,
         captured: &Captured,
         events: &mut Events,
     ) -> Result<usize> {
         let (RowChange::Insert(new) | RowChange::Update(_, new) | RowChange::Delete(new)) = change;
         let reason = match answer {
-            Answer::Row(values, _) => {
+            LookupResult::Row(values, _) => {
                 for (&index, value) in self.columns.iter().zip(values) {
                     new.cells[index] = value.as_deref().map_or(Cell::Null, Cell::Text);
                 }
                 return Ok(values.iter().flatten().map(Vec::len).sum());
             }
-            Answer::Gone => "the row is gone",
-            Answer::Unreadable(reason) => reason,
+            LookupResult::Gone => "the row is gone",
+            LookupResult::Unreadable(reason) => reason,
         };
         let problem = format!("cannot read a value that the log lacks from {}: {reason}", captured.table.id);
         if self.columns.iter().any(|&index| captured.reselects[index].is_strict) {
-            return Err(ConnectError::failed(inert::line(&format!("{problem}; reselect.error.handling.mode=warn goes on without it"))));
+            return Err(ConnectError::failed(escape::line(&format!("{problem}; reselect.error.handling.mode=warn goes on without it"))));
         }
-        if matches!(answer, Answer::Unreadable(_)) {
+        if matches!(answer, LookupResult::Unreadable(_)) {
             events.warn_once(&problem);
             return Ok(0);
         }
@@ -182,12 +182,12 @@ impl Lookup {
 
 /// The prefetched lookup results for one table's upcoming changes.
 #[derive(Default)]
-pub(super) struct Answers {
-    ready: VecDeque<(Lookup, Answer)>,
+pub(super) struct LookupCache {
+    ready: VecDeque<(Lookup, LookupResult)>,
     /// How many later changes the next round trip prefetches. Adapts to the value sizes.
     reach: usize,
     access: Option<Access>,
-    denied: Option<(Instant, Answer)>,
+    denied: Option<(Instant, LookupResult)>,
 }
 
 /// How a table is queried.
@@ -207,9 +207,9 @@ impl Access {
     }
 }
 
-impl Answers {
-    pub(super) fn take(&mut self, lookup: &Lookup) -> Option<Answer> {
-        if let Some((_, answer)) = self.denied.as_ref().filter(|(since, _)| since.elapsed() < DENIAL) {
+impl LookupCache {
+    pub(super) fn take(&mut self, lookup: &Lookup) -> Option<LookupResult> {
+        if let Some((_, answer)) = self.denied.as_ref().filter(|(since, _)| since.elapsed() < DENIED_BACKOFF) {
             return Some(answer.clone());
         }
         let answer = self.ready.pop_front().filter(|(served, _)| served == lookup).map(|(_, answer)| answer);
@@ -237,13 +237,13 @@ impl Answers {
     }
 
     /// Returns the first lookup's result, and caches the others'. `lock_ms` is the lock timeout.
-    pub(super) async fn fetch(&mut self, session: &mut Session, oid: u32, mut lookups: &[Lookup], lock_ms: i64) -> Result<Answer> {
+    pub(super) async fn fetch(&mut self, session: &mut Session, oid: u32, mut lookups: &[Lookup], lock_ms: i64) -> Result<LookupResult> {
         loop {
             let access = match self.access {
                 Some(access) => access,
                 None => *self.access.insert(Access::of(session, oid).await?),
             };
-            let mut round = Round { answers: vec![Answer::Gone; lookups.len()], unseen: Vec::new(), bytes: 0 };
+            let mut round = Round { answers: vec![LookupResult::Gone; lookups.len()], unseen: Vec::new(), bytes: 0 };
             let sql = format!("SET LOCAL lock_timeout = {lock_ms}; {}", statements(lookups, oid, access));
             match session.attempt(&sql, |cells| round.add(cells)).await? {
                 None => {}
@@ -254,7 +254,7 @@ impl Answers {
                 }
                 // The table or the column may be gone, and then no later attempt would find it.
                 Some(error) => {
-                    let answer = Answer::Unreadable(error.to_string());
+                    let answer = LookupResult::Unreadable(error.to_string());
                     self.access = None;
                     (self.reach, self.denied) = (0, has_code(&error, "42501").then(|| (Instant::now(), answer.clone())));
                     return Ok(answer);
@@ -297,7 +297,7 @@ fn statements(lookups: &[Lookup], oid: u32, access: Access) -> String {
 /// The parsed results of [`statements`].
 struct Round {
     /// Truncated once the values grow too large. The remaining lookups run again.
-    answers: Vec<Answer>,
+    answers: Vec<LookupResult>,
     unseen: Vec<u32>,
     bytes: usize,
 }
@@ -313,10 +313,10 @@ impl Round {
             }
             [index, writer, has_same_types, values @ ..] => {
                 let writer = match writer {
-                    Some(b"true") => Writer::Change,
-                    Some(b"other") => Writer::Other,
-                    Some(_) => Writer::Transaction,
-                    None => Writer::Before(Lsn(u64::MAX)),
+                    Some(b"true") => WrittenBy::Change,
+                    Some(b"other") => WrittenBy::Other,
+                    Some(_) => WrittenBy::Transaction,
+                    None => WrittenBy::Before(Lsn(u64::MAX)),
                 };
                 if let Some(index) = number(index) {
                     self.add_row(index as usize, writer, *has_same_types == Some(b"t"), values);
@@ -326,16 +326,16 @@ impl Round {
         }
     }
 
-    fn add_row(&mut self, index: usize, writer: Writer, has_same_types: bool, values: &[Option<&[u8]>]) {
+    fn add_row(&mut self, index: usize, writer: WrittenBy, has_same_types: bool, values: &[Option<&[u8]>]) {
         let Some(answer) = self.answers.get_mut(index) else { return };
         *answer = match answer {
-            Answer::Gone if self.bytes > MAX_BYTES => return self.answers.truncate(index),
-            Answer::Gone if !has_same_types => Answer::Unreadable("the column has another type by now".to_owned()),
-            Answer::Gone => {
+            LookupResult::Gone if self.bytes > MAX_BYTES => return self.answers.truncate(index),
+            LookupResult::Gone if !has_same_types => LookupResult::Unreadable("the column has another type by now".to_owned()),
+            LookupResult::Gone => {
                 self.bytes += values.iter().flatten().map(|value| value.len()).sum::<usize>();
-                Answer::Row(values.iter().map(|value| value.map(<[u8]>::to_vec)).collect(), writer)
+                LookupResult::Row(values.iter().map(|value| value.map(<[u8]>::to_vec)).collect(), writer)
             }
-            _ => Answer::Unreadable("several rows have its key".to_owned()),
+            _ => LookupResult::Unreadable("several rows have its key".to_owned()),
         };
     }
 
@@ -343,8 +343,8 @@ impl Round {
     fn close(&mut self, end: Option<Lsn>) {
         for answer in &mut self.answers {
             match (answer, end) {
-                (Answer::Row(_, writer), None) => *writer = Writer::Other,
-                (Answer::Row(_, Writer::Before(place)), Some(end)) => *place = end,
+                (LookupResult::Row(_, writer), None) => *writer = WrittenBy::Other,
+                (LookupResult::Row(_, WrittenBy::Before(place)), Some(end)) => *place = end,
                 _ => {}
             }
         }
@@ -365,7 +365,7 @@ fn unseen(xids: &[u32]) -> String {
 pub(super) async fn wait_until_visible(session: &mut Session, xid: u32) -> Result<()> {
     let (query, began) = (unseen(&[xid]), Instant::now());
     while !session.query(&query).await?.is_empty() {
-        if began.elapsed() >= VISIBILITY_LIMIT {
+        if began.elapsed() >= VISIBILITY_TIMEOUT {
             return Err(ConnectError::retriable(format!(
                 "queries do not see the transaction {xid} yet: check that the standbys of synchronous_standby_names are there"
             )));

@@ -12,7 +12,7 @@ use ottla_connector_datum::hex;
 use ottla_wire::internal::java::hash::sort_as_map;
 use ottla_wire::internal::java::number::double;
 
-use super::kinds::{Forms, Kind};
+use super::kinds::{ValueModes, Kind};
 use super::text::{self, Interval};
 
 const UNREADABLE: &str = "is out of the range of its field";
@@ -21,7 +21,7 @@ const UNREADABLE: &str = "is out of the range of its field";
 const INFINITE_TIMESTAMPS: [i64; 2] = [9_223_372_036_825_200_000, -9_223_372_036_832_400_000];
 const INFINITE_DAYS: [i32; 2] = [-2_147_472_692, -2_147_472_691];
 
-pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &Forms, text: &str) -> Converted {
+pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &ValueModes, text: &str) -> Converted {
     let Modes { decimal, time, binary } = forms.modes;
     let infinity = || ["infinity", "-infinity"].iter().position(|word| *word == text);
     Ok(match kind {
@@ -95,7 +95,7 @@ pub(super) fn convert(kind: &Kind, schema: &SchemaRef, forms: &Forms, text: &str
 /// Normalizes a key: an unscaled `numeric` loses trailing zeros, as 1.5 and 1.50 are one key.
 ///
 /// Differs: Debezium drops them in every column.
-pub(super) fn key_text<'a>(kind: &Kind, forms: &Forms, text: &'a str) -> Cow<'a, str> {
+pub(super) fn key_text<'a>(kind: &Kind, forms: &ValueModes, text: &'a str) -> Cow<'a, str> {
     const ENDS: [char; 2] = [',', '}'];
     let shorten = |item: &str| {
         let (number, end) = item.split_at(item.trim_end_matches(ENDS).len());
@@ -111,7 +111,7 @@ pub(super) fn key_text<'a>(kind: &Kind, forms: &Forms, text: &'a str) -> Cow<'a,
 }
 
 /// Differs: Debezium adds in floating point, which can lose a microsecond.
-fn interval(text: &str, forms: &Forms) -> Converted {
+fn interval(text: &str, forms: &ValueModes) -> Converted {
     const TOO_LONG: &str = "is too long for microseconds, which needs interval.handling.mode=string";
     /// A twelfth of 365.25 days.
     const MONTH_MICROS: i128 = 2_629_800_000_000;
@@ -129,7 +129,7 @@ fn interval(text: &str, forms: &Forms) -> Converted {
     sum.try_into().map(Value::Int64).map_err(|_| TOO_LONG)
 }
 
-fn hstore(mut entries: Vec<(String, Option<String>)>, forms: &Forms) -> Value {
+fn hstore(mut entries: Vec<(String, Option<String>)>, forms: &ValueModes) -> Value {
     sort_as_map(&mut entries, |(key, _)| key.as_str());
     if forms.hstore_as_map {
         return Value::Map(entries.into_iter().map(|(key, value)| (key.into(), value.into())).collect());
@@ -155,7 +155,7 @@ fn figure(text: &str) -> String {
 }
 
 /// Converts a literal whose scale may differ from the column's.
-pub(super) fn constant(kind: &Kind, schema: &SchemaRef, forms: &Forms, text: &str) -> Option<Value> {
+pub(super) fn constant(kind: &Kind, schema: &SchemaRef, forms: &ValueModes, text: &str) -> Option<Value> {
     let (scale, number) = match (kind, types::decimal(text)) {
         (Kind::Numeric(Some((_, scale))), number) => ((*scale).into(), number.ok()?),
         (Kind::Money(scale), Ok(number)) => (*scale, number),
@@ -165,7 +165,7 @@ pub(super) fn constant(kind: &Kind, schema: &SchemaRef, forms: &Forms, text: &st
 }
 
 /// Returns a required field's value when a deleted row lacks it. Null defers to the schema.
-pub(super) fn absent(kind: &Kind, schema: &SchemaRef, forms: &Forms) -> Value {
+pub(super) fn absent(kind: &Kind, schema: &SchemaRef, forms: &ValueModes) -> Value {
     let zero = match kind {
         _ if schema.optional || schema.default.is_some() => None,
         Kind::Numeric(_) | Kind::Money(_) => Some("0"),
@@ -178,7 +178,7 @@ pub(super) fn absent(kind: &Kind, schema: &SchemaRef, forms: &Forms) -> Value {
 }
 
 /// Returns the placeholder for an unchanged TOAST value.
-pub(super) fn unavailable(kind: &Kind, schema: &SchemaRef, forms: &Forms) -> Converted {
+pub(super) fn unavailable(kind: &Kind, schema: &SchemaRef, forms: &ValueModes) -> Converted {
     let (bytes, text) = (forms.placeholder.bytes(), || forms.placeholder.text().to_owned());
     let numbers = |make: fn(i8) -> Value| Value::Array(bytes.iter().map(|byte| make(*byte as i8)).collect());
     Ok(match (kind, &schema.ty) {
@@ -201,15 +201,15 @@ mod tests {
 
     #[test]
     fn an_interval_keeps_its_last_microsecond_or_is_refused() {
-        let forms = Forms::new(&super::super::config::test_settings("").config).unwrap();
+        let forms = ValueModes::new(&super::super::config::test_settings("").config).unwrap();
         assert_eq!(interval("-00:00:01.000001", &forms), Ok(Value::Int64(-1_000_001)));
         assert_eq!(interval("1 year 2 mons 3 days 04:05:06.78", &forms), Ok(Value::Int64(37_091_106_780_000)));
         assert!(interval("300000 years", &forms).is_err() && interval("infinity", &forms).is_err());
     }
 
     #[test]
-    fn only_a_key_loses_the_last_zeros_of_a_number() {
-        let (forms, kind) = (Forms::new(&super::super::config::test_settings("").config).unwrap(), Kind::Numeric(None));
+    fn trailing_zeros_are_stripped_only_in_keys() {
+        let (forms, kind) = (ValueModes::new(&super::super::config::test_settings("").config).unwrap(), Kind::Numeric(None));
         let schema = SchemaRef::new(kind.schema(&forms).unwrap());
         let scale = |text: &str| convert(&kind, &schema, &forms, text).unwrap().get("scale").and_then(Value::as_i64);
         assert_eq!([scale("1.50"), scale(&key_text(&kind, &forms, "1.50")), scale(&key_text(&kind, &forms, "10.0"))], [2, 1, 0].map(Some));
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shape_names_its_coordinate_system() {
+    fn a_geometry_includes_its_srid() {
         let srid_of = |text| srid(&hex::decode(text).unwrap());
         assert_eq!(srid_of("0101000020E6100000000000000000F03F0000000000000040"), Some(4326));
         assert_eq!(srid_of("0101000000000000000000F03F0000000000000040"), None);

@@ -6,7 +6,7 @@ use std::error::Error;
 use std::io;
 
 use ottla_connect_api::ConnectError;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
 /// Returns the error for what the server has reported. `detail` may quote values of a row.
 pub(crate) fn server_error(code: &str, message: &str, detail: Option<&str>, hint: Option<&str>) -> ConnectError {
@@ -20,7 +20,7 @@ pub(crate) fn server_error(code: &str, message: &str, detail: Option<&str>, hint
         text.push_str(if text.ends_with('.') { " " } else { ". " });
         text.push_str(more);
     }
-    let text = inert::line(&text);
+    let text = escape::line(&text);
     match (code.get(..2).unwrap_or_default(), code) {
         (_, "08P01") => ConnectError::failed(text),
         // The connection, a deadlock or conflict, resources, a shutdown, a lock, an object in use,
@@ -42,7 +42,7 @@ pub(crate) fn error_of(error: &tokio_postgres::Error) -> ConnectError {
     }
     let text = error.source().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"));
     let is_lost = error.is_closed() || error.source().is_some_and(|cause| cause.is::<io::Error>());
-    if is_lost { ConnectError::retriable(inert::line(&text)) } else { ConnectError::failed(inert::line(&text)) }
+    if is_lost { ConnectError::retriable(escape::line(&text)) } else { ConnectError::failed(escape::line(&text)) }
 }
 
 #[cfg(test)]
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shutdown_passes_and_a_wrong_password_does_not() {
+    fn a_shutdown_is_retriable_and_a_wrong_password_is_not() {
         let kind = |code| server_error(code, "", None, None).kind();
         assert_eq!(
             ["57P01", "28P01", "42P01", ""].map(kind),

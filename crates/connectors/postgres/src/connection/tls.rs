@@ -76,7 +76,7 @@ impl TlsOptions {
         }
         let name = server_name(host).map_err(ConnectError::config)?;
         let explain = |error: io::Error| match tls_error(&error) {
-            Some(error) => ConnectError::config(in_postgres_words(&tls.explain(error))),
+            Some(error) => ConnectError::config(with_postgres_keys(&tls.explain(error))),
             None => ConnectError::retriable(error),
         };
         Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, socket).await.map_err(explain)?))
@@ -97,7 +97,7 @@ impl TlsOptions {
             ("ssl.endpoint.identification.algorithm", Some(if self.mode == SslMode::VerifyFull { "https" } else { "none" })),
         ];
         let settings = properties.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-        ClientTls::new(&settings).map_err(|error| ConnectError::config(in_postgres_words(&error.0)))
+        ClientTls::new(&settings).map_err(|error| ConnectError::config(with_postgres_keys(&error.0)))
     }
 }
 
@@ -117,7 +117,7 @@ fn der_key_as_pem(path: &str) -> Option<String> {
 }
 
 /// Replaces the names of Kafka's properties in a message.
-fn in_postgres_words(message: &str) -> String {
+fn with_postgres_keys(message: &str) -> String {
     const WORDS: [(&str, &str); 11] = [
         ("ssl.key.pem", "sslkey"),
         ("the broker", "the server"),
@@ -139,7 +139,7 @@ fn in_postgres_words(message: &str) -> String {
 #[derive(Debug)]
 struct AnyServer(Vec<SignatureScheme>);
 
-type Verdict = Result<HandshakeSignatureValid, rustls::Error>;
+type Verified = Result<HandshakeSignatureValid, rustls::Error>;
 
 impl ServerCertVerifier for AnyServer {
     fn verify_server_cert(
@@ -153,11 +153,11 @@ impl ServerCertVerifier for AnyServer {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verdict {
+    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verified {
         Ok(HandshakeSignatureValid::assertion())
     }
 
-    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verdict {
+    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verified {
         Ok(HandshakeSignatureValid::assertion())
     }
 

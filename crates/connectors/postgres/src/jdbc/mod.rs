@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::BytesMut;
 use futures_util::{FutureExt, StreamExt};
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, Login, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
+use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, ConnectOptions, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
 use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow, SimpleQueryStream};
 
@@ -24,11 +24,11 @@ impl Driver for PostgresDriver {
         Dialect::Postgres
     }
 
-    fn check(&self, login: &Login) -> Result<(), String> {
+    fn check(&self, login: &ConnectOptions) -> Result<(), String> {
         url::options(&login.url).map(drop)
     }
 
-    async fn connect(&self, login: &Login) -> Result<Box<dyn Session>> {
+    async fn connect(&self, login: &ConnectOptions) -> Result<Box<dyn Session>> {
         let (options, schemas) = url::options(&login.url).map_err(ConnectError::config)?;
         let mut session = PostgresSession { connection: options.connect().await?, rows: None, is_binary: Vec::new() };
         // A server that waits for a lock does not notice that its client has left.

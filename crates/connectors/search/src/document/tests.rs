@@ -39,7 +39,7 @@ fn book() -> Data {
 }
 
 #[test]
-fn a_new_index_gets_what_the_values_mean() {
+fn a_new_index_gets_decoded_logical_values() {
     let mapped = mapping(book().schema.as_deref().unwrap(), true);
     let types: Vec<_> = mapped["properties"].as_object().unwrap().values().map(|field| field["type"].as_str().unwrap()).collect();
     assert_eq!(types, ["double", "date", "date", "keyword", "object"]);

@@ -1,37 +1,37 @@
 //! Previews a script that changes something, and has the server run it.
 
 use hyper::Method;
-use ottla_connect_cli::internal::without_logins;
+use ottla_connect_cli::internal::mask_url_passwords;
 use ottla_sql_language::mask_secrets;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
 use super::server::{catalog, properties};
-use super::statements::{Does, Step, steps, tidied};
+use super::statements::{Effect, Step, steps, tidied};
 use crate::api::dependents;
-use crate::api::kept::{self, Touch};
+use crate::api::internal_topics::{self, TopicAction};
 use crate::call::Call;
 use crate::fields::{Fields, items_in};
-use crate::plan::{Plan, counted, flag};
+use crate::plan::{Plan, pluralize, flag};
 use crate::problem::{Cause, Result};
 
 pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
     let (statements, properties) = (steps(call.text("sql")?)?, properties(call)?);
     let (mut dropped, mut warnings) = (Vec::<String>::new(), Vec::<String>::new());
     let (mut kept, mut written) = (Vec::new(), Vec::new());
-    let needs_catalog = statements.iter().any(|step| matches!(step.does, Does::DropWithTopic(_) | Does::Insert(_)));
-    if statements.iter().any(|step| matches!(step.does, Does::Connector(_))) {
+    let needs_catalog = statements.iter().any(|step| matches!(step.does, Effect::DropWithTopic(_) | Effect::Insert(_)));
+    if statements.iter().any(|step| matches!(step.does, Effect::Connector(_))) {
         call.clients().require_connectors_allowed()?;
     }
     let known = if needs_catalog { catalog(call).await? } else { Value::Null };
     let topic_of = |name: &str| items_in(&known["sources"]).iter().find(|source| source["name"] == name)?["topic"].as_str();
     for (at, Step { does, .. }) in statements.iter().enumerate() {
         match does {
-            Does::Select | Does::Describe => return Err(Cause::Invalid.because("a statement that shows rows must run alone")),
-            Does::Drop(name) | Does::Connector(Some(name)) => dropped.push(name.clone()),
-            Does::DropWithTopic(name) => {
+            Effect::Select | Effect::Describe => return Err(Cause::Invalid.because("a statement that shows rows must run alone")),
+            Effect::Drop(name) | Effect::Connector(Some(name)) => dropped.push(name.clone()),
+            Effect::DropWithTopic(name) => {
                 // The catalog lacks this source so far, or has an older one of the same name.
-                if statements[..at].iter().any(|earlier| matches!(&earlier.does, Does::Declare { source, .. } if source == name)) {
+                if statements[..at].iter().any(|earlier| matches!(&earlier.does, Effect::Declare { source, .. } if source == name)) {
                     let problem =
                         Cause::Invalid.because(format!("the script creates {name}, so no preview can tell which topic it deletes"));
                     return Err(problem.advise("run the statement with DELETE TOPIC alone"));
@@ -41,13 +41,13 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
                 let named = topic.map(|topic| format!(", which is '{topic}'")).unwrap_or_default();
                 warnings.push(format!("DELETE TOPIC deletes all records of the topic of {name}{named}, and any schemas of that topic"));
                 if let Some(topic) = topic {
-                    kept.push((topic.to_owned(), kept::guard(call, topic, Touch::Alter).await?));
+                    kept.push((topic.to_owned(), internal_topics::guard(call, topic, TopicAction::Alter).await?));
                     warnings.extend(dependents::of(call, topic).await?);
                 }
             }
-            Does::Declare { topic, .. } => kept.push((topic.clone(), kept::guard(call, topic, Touch::Declare).await?)),
-            Does::Insert(name) => written.extend(topic_of(name)),
-            Does::Change | Does::Connector(None) => {}
+            Effect::Declare { topic, .. } => kept.push((topic.clone(), internal_topics::guard(call, topic, TopicAction::Declare).await?)),
+            Effect::Insert(name) => written.extend(topic_of(name)),
+            Effect::Change | Effect::Connector(None) => {}
         }
     }
     let rest = call.clients().sql().await.map_err(|problem| match problem.cause {
@@ -57,7 +57,7 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
         _ => problem,
     })?;
     let changing = call.clients().changing(rest).await?;
-    let shown: Vec<String> = statements.iter().map(|step| without_logins(&mask_secrets(&step.text))).collect();
+    let shown: Vec<String> = statements.iter().map(|step| mask_url_passwords(&mask_secrets(&step.text))).collect();
     let setting = if call.flag("fromStart")? { "SET 'auto.offset.reset'='earliest'; " } else { "" };
     let mut command = format!("ottla sql{} --execute {}", flag("url", rest.url()), shell_word(&format!("{setting}{}", shown.join(" "))));
     command.extend(call.clients().login.as_ref().map(|login| flag("user", &login.user) + " --password-file password"));
@@ -67,7 +67,7 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
         let is_told = |word: &&str| !["OR", "REPLACE", "IF", "NOT", "EXISTS"].iter().any(|filler| word.eq_ignore_ascii_case(filler));
         words.filter(is_told).take(3).collect::<Vec<_>>().join(" ")
     };
-    let effect = format!("{} will run: {}.", counted(shown.len(), "statement"), shown.iter().map(beginning).collect::<Vec<_>>().join(", "));
+    let effect = format!("{} will run: {}.", pluralize(shown.len(), "statement"), shown.iter().map(beginning).collect::<Vec<_>>().join(", "));
     let names = (!dropped.is_empty()).then(|| dropped.join(", "));
     let apply = async move {
         let mut messages = Vec::new();
@@ -77,7 +77,7 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
                 .and_then(|answer| answer[0]["errorMessage"].as_str().map_or(Ok(answer.clone()), |text| Err(Cause::Failed.because(text))));
             let answer = answer
                 .map_err(tidied)
-                .map_err(|problem| if done == 0 { problem } else { problem.of(&format!("only {} ran", counted(done, "statement"))) })?;
+                .map_err(|problem| if done == 0 { problem } else { problem.of(&format!("only {} ran", pluralize(done, "statement"))) })?;
             messages.push(crate::problem::sentence(answer[0]["commandStatus"]["message"].as_str().unwrap_or("done")));
         }
         Ok(messages.join(" "))

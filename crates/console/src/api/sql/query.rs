@@ -5,9 +5,9 @@ use ottla_sql_language::parse_statement;
 use ottla_sql_topics::{AnyType, ServerCatalog, is_ad_hoc};
 use serde_json::{Value, json};
 
-use super::rows::{Answer, Origin};
+use super::rows::{ResultBuffer, Origin};
 use super::server;
-use super::statements::{Does, Step, described_topic, steps, tidied};
+use super::statements::{Effect, Step, described_topic, steps, tidied};
 use super::topics::Reader;
 use crate::call::{Call, Events};
 use crate::fields::{Fields, wrong};
@@ -19,13 +19,13 @@ use crate::rest::Rest;
 fn as_query<'a>(call: &Call, steps: &'a [Step]) -> Option<(&'a Step, &'a [Step])> {
     let (last, before) = steps.split_last()?;
     let only_declares = || call.clients().settings.sql.is_none() && before.iter().all(Step::is_declaration);
-    (matches!(last.does, Does::Select | Does::Describe) && (before.is_empty() || only_declares())).then_some((last, before))
+    (matches!(last.does, Effect::Select | Effect::Describe) && (before.is_empty() || only_declares())).then_some((last, before))
 }
 
 pub(crate) async fn kind(call: &Call) -> Result<Value> {
     let steps = steps(call.text("sql")?)?;
     let query = as_query(call, &steps).map(|(query, _)| query);
-    Ok(json!({"isChange": query.is_none(), "isEndless": query.is_some_and(|it| it.does == Does::Select && !is_ad_hoc(&it.text))}))
+    Ok(json!({"isChange": query.is_none(), "isEndless": query.is_some_and(|it| it.does == Effect::Select && !is_ad_hoc(&it.text))}))
 }
 
 pub(crate) async fn query(call: &Call, events: &Events) -> Result<()> {
@@ -42,7 +42,7 @@ async fn answer(call: &Call, query: &Step, declarations: &[Step], events: &Event
     if !is_ad_hoc(text) && described_topic(text).is_none() {
         return from_server(call, call.clients().sql().await?, query, events).await;
     }
-    let mut answer = Answer::new(Origin::Topics);
+    let mut answer = ResultBuffer::new(Origin::Topics);
     let (rest, catalog) = match server_with_catalog(call).await {
         Ok(known) => known,
         Err(problem) => {
@@ -60,7 +60,7 @@ async fn answer(call: &Call, query: &Step, declarations: &[Step], events: &Event
             return reader.send(query, answer, events).await;
         }
     }
-    if query.does == Does::Describe {
+    if query.does == Effect::Describe {
         return server::send_description(rest, text, events).await;
     }
     match server::start(call, rest, text).await {
@@ -68,7 +68,7 @@ async fn answer(call: &Call, query: &Step, declarations: &[Step], events: &Event
         Err(refusal) if matches!(refusal.cause, Cause::Invalid | Cause::NotFound | Cause::Failed) => {
             let mut reader = Reader::connect(call).await?;
             match catalog.stand_in(reader.topics_mut(), text).await {
-                true => reader.send(query, Answer::new(Origin::StandIn), events).await,
+                true => reader.send(query, ResultBuffer::new(Origin::Fallback), events).await,
                 false => Err(refusal),
             }
         }
@@ -78,7 +78,7 @@ async fn answer(call: &Call, query: &Step, declarations: &[Step], events: &Event
 
 async fn from_server(call: &Call, rest: &Rest, query: &Step, events: &Events) -> Result<()> {
     match query.does {
-        Does::Describe => server::send_description(rest, &query.text, events).await,
+        Effect::Describe => server::send_description(rest, &query.text, events).await,
         _ => server::send_rows(server::start(call, rest, &query.text).await?, &query.text, events).await,
     }
 }

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use ottla_connect_cli::internal::without_logins;
-use ottla_sql_language::names_a_secret;
-use ottla_wire::common::inert;
+use ottla_connect_cli::internal::mask_url_passwords;
+use ottla_sql_language::is_secret_name;
+use ottla_wire::common::escape;
 use serde_json::{Value, json};
 
 use crate::call::Events;
 use crate::fields::text_in;
 use crate::problem::Result;
 
-pub(super) const TICK: Duration = Duration::from_millis(200);
+pub(super) const EVENT_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) const MAX_ROWS: usize = 1000;
 /// The size limit of a result. Each cell is counted with [`CELL_OVERHEAD`].
 const MAX_BYTES: usize = 4 << 20;
@@ -25,11 +25,11 @@ pub(super) enum Origin {
     Server,
     Topics,
     /// On the topics with the server's column definitions, because the server rejected the query.
-    StandIn,
+    Fallback,
 }
 
 /// Buffers query results between server-sent events.
-pub(super) struct Answer {
+pub(super) struct ResultBuffer {
     origin: Origin,
     pub(super) columns: Value,
     rows: Vec<Value>,
@@ -46,9 +46,9 @@ pub(super) struct Answer {
     pub(super) progress: Option<String>,
 }
 
-impl Answer {
-    pub(super) fn new(origin: Origin) -> Answer {
-        Answer {
+impl ResultBuffer {
+    pub(super) fn new(origin: Origin) -> ResultBuffer {
+        ResultBuffer {
             origin,
             columns: Value::Null,
             rows: Vec::new(),
@@ -114,7 +114,7 @@ impl Answer {
         let origin = match self.origin {
             Origin::Server => "server",
             Origin::Topics => "topics",
-            Origin::StandIn => "standIn",
+            Origin::Fallback => "standIn",
         };
         let mut event = json!({"origin": origin, "skipped": self.skipped.to_string(), "isCut": self.is_cut, "isLast": is_last});
         (event["columns"], event["progress"]) = (self.columns.take(), self.progress.clone().filter(|_| !is_last).into());
@@ -131,7 +131,7 @@ impl Answer {
 
 pub(super) fn cell(text: &str) -> Value {
     let kept = &text[..text.floor_char_boundary(MAX_CELL_BYTES)];
-    format!("{}{}", inert::escaped(kept, &['\n']), if kept.len() < text.len() { "…" } else { "" }).into()
+    format!("{}{}", escape::escaped(kept, &['\n']), if kept.len() < text.len() { "…" } else { "" }).into()
 }
 
 /// Returns the columns and rows of the answer to SHOW, DESCRIBE or EXPLAIN.
@@ -140,8 +140,8 @@ fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Value>>) {
     let members: Vec<(&String, &Value)> = entity.as_object().into_iter().flatten().filter(is_told).collect();
     let text = |value: &Value| match value {
         Value::Null => Value::Null,
-        Value::String(text) => cell(&without_logins(text)),
-        other => cell(&without_logins(&other.to_string())),
+        Value::String(text) => cell(&mask_url_passwords(text)),
+        other => cell(&mask_url_passwords(&other.to_string())),
     };
     let Some((name, first)) = members.first() else { return (Vec::new(), Vec::new()) };
     if let Some(fields) = first["fields"].as_array().filter(|_| *name == "sourceDescription") {
@@ -151,7 +151,7 @@ fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Value>>) {
     if let Some(items) = first.as_array().filter(|items| items.iter().all(Value::is_object)) {
         let columns: Vec<String> =
             items.first().and_then(Value::as_object).map_or_else(|| vec![(*name).clone()], |it| it.keys().cloned().collect());
-        let is_secret = |item: &Value, column: &str| column == "value" && names_a_secret(text_in(&item["name"]));
+        let is_secret = |item: &Value, column: &str| column == "value" && is_secret_name(text_in(&item["name"]));
         let row = |item: &Value| {
             columns.iter().map(|column| if is_secret(item, column) { "[hidden]".into() } else { text(&item[column]) }).collect()
         };

@@ -3,17 +3,17 @@
 use std::collections::VecDeque;
 
 use hyper::Method;
-use ottla_connect_cli::internal::without_logins;
+use ottla_connect_cli::internal::mask_url_passwords;
 use ottla_sql_topics::{ServerCatalog, is_ad_hoc};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::rows::{Answer, MAX_ROWS, Origin, TICK, cell};
+use super::rows::{ResultBuffer, MAX_ROWS, Origin, EVENT_INTERVAL, cell};
 use crate::call::{Call, Events};
 use crate::fields::{Fields, items_in, text_in};
 use crate::problem::{Cause, Result};
-use crate::records::secrets::hide_in;
+use crate::records::secrets::redact;
 use crate::rest::{Lines, Rest};
 
 /// The maximum rows per push query event. The first events, with the backlog, may have more.
@@ -37,7 +37,7 @@ pub(crate) async fn catalog(call: &Call) -> Result<Value> {
         |it: &Value, kind: &str| json!({"name": it["name"], "type": kind, "topic": it["topic"], "format": text_in(&it["valueFormat"])});
     let (streams, tables) = (items_in(&streams["streams"]).iter(), items_in(&tables["tables"]).iter());
     let sources: Value = streams.map(|it| source(it, "STREAM")).chain(tables.map(|it| source(it, "TABLE"))).collect();
-    let query = |it: &Value| json!({"id": it["id"], "state": text_in(&it["state"]), "text": without_logins(text_in(&it["queryString"])), "sinks": items_in(&it["sinks"])});
+    let query = |it: &Value| json!({"id": it["id"], "state": text_in(&it["state"]), "text": mask_url_passwords(text_in(&it["queryString"])), "sinks": items_in(&it["sinks"])});
     Ok(json!({"sources": sources, "queries": items_in(&queries["queries"]).iter().map(query).collect::<Value>()}))
 }
 
@@ -50,9 +50,9 @@ pub(super) async fn sources(rest: &Rest) -> Result<ServerCatalog> {
 
 /// Answers SHOW, DESCRIBE or EXPLAIN.
 pub(super) async fn send_description(rest: &Rest, text: &str, events: &Events) -> Result<()> {
-    let (mut entity, mut answer) = (describe(rest, text).await?, Answer::new(Origin::Server));
+    let (mut entity, mut answer) = (describe(rest, text).await?, ResultBuffer::new(Origin::Server));
     // ksqlDB describes a query with the settings of the session that has started it.
-    hide_in(&mut entity, "");
+    redact(&mut entity, "");
     answer.add_entity(&entity);
     answer.send(events, true).await
 }
@@ -72,8 +72,8 @@ fn cells(line: &[u8]) -> Vec<Value> {
 }
 
 pub(super) async fn send_rows(mut lines: Lines, text: &str, events: &Events) -> Result<()> {
-    let (mut answer, has_end) = (Answer::new(Origin::Server), is_ad_hoc(text));
-    let (mut newest, mut has_news, mut ticks) = (VecDeque::new(), false, interval(TICK));
+    let (mut answer, has_end) = (ResultBuffer::new(Origin::Server), is_ad_hoc(text));
+    let (mut newest, mut has_changes, mut ticks) = (VecDeque::new(), false, interval(EVENT_INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let arrived = tokio::select! {
@@ -83,7 +83,7 @@ pub(super) async fn send_rows(mut lines: Lines, text: &str, events: &Events) -> 
         };
         let mut failure = None;
         for line in arrived.iter().flatten().flat_map(|text| text.split(|byte| *byte == b'\n')) {
-            has_news |= !line.is_empty();
+            has_changes |= !line.is_empty();
             if line.starts_with(b"[") && has_end {
                 answer.add(|| cells(line));
             } else if line.starts_with(b"[") {
@@ -102,7 +102,7 @@ pub(super) async fn send_rows(mut lines: Lines, text: &str, events: &Events) -> 
             }
         }
         let is_last = (arrived == Some(None) || answer.is_cut) && failure.is_none();
-        if is_last || ((arrived.is_none() || failure.is_some()) && std::mem::take(&mut has_news)) {
+        if is_last || ((arrived.is_none() || failure.is_some()) && std::mem::take(&mut has_changes)) {
             newest.drain(..).for_each(|line| answer.add_live(cells(&line)));
             answer.send(events, is_last).await?;
         }

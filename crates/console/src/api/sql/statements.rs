@@ -2,9 +2,9 @@
 
 use ottla_sql_language::ast::{Identifier, Properties, Statement};
 use ottla_sql_language::standard::parse_query;
-use ottla_sql_language::{Grammar, Piece, SqlError, parse_statement, quoted, split};
+use ottla_sql_language::{Grammar, StatementText, SqlError, parse_statement, quoted, split};
 use ottla_sql_topics::{AnyType, Topics, is_ad_hoc, sources_in, with_quoted_topics, without_links};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
 use crate::fields::wrong;
 use crate::problem::{Cause, Problem, Result};
@@ -12,7 +12,7 @@ use crate::problem::{Cause, Problem, Result};
 const MAX_STATEMENTS: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Does {
+pub(super) enum Effect {
     Select,
     Describe,
     Change,
@@ -30,39 +30,39 @@ pub(super) enum Does {
     Connector(Option<String>),
 }
 
-fn declares(name: &Identifier, properties: &Properties) -> Does {
+fn declares(name: &Identifier, properties: &Properties) -> Effect {
     let topic = match properties.get("KAFKA_TOPIC").map(|property| &property.value) {
         // The servers trim the name: ottla's of white space, and ksqlDB's of control characters too.
         Some(ottla_sql_language::Value::String(topic)) => topic.trim_matches(|it: char| !it.is_ascii_graphic()).to_owned(),
         _ => name.name.to_string(),
     };
-    Does::Declare { source: name.name.to_string(), topic }
+    Effect::Declare { source: name.name.to_string(), topic }
 }
 
-fn judge(statement: &Statement) -> Result<Does> {
+fn classify(statement: &Statement) -> Result<Effect> {
     let refused = |what: &str, advice: &str| Err(Cause::Invalid.because(format!("the console does not run {what}")).advise(advice));
     Ok(match statement {
-        Statement::Query(_) => Does::Select,
+        Statement::Query(_) => Effect::Select,
         Statement::List(_)
         | Statement::Describe { .. }
         | Statement::DescribeAll { .. }
         | Statement::DescribeFunction(_)
         | Statement::DescribeConnector(_)
-        | Statement::ExplainQuery(_) => Does::Describe,
+        | Statement::ExplainQuery(_) => Effect::Describe,
         Statement::Explain { statement, .. } => match **statement {
-            Statement::Query(_) | Statement::CreateAsSelect(_) | Statement::InsertInto(_) => Does::Describe,
+            Statement::Query(_) | Statement::CreateAsSelect(_) | Statement::InsertInto(_) => Effect::Describe,
             _ => return refused("EXPLAIN of this statement", "explain a query"),
         },
         Statement::CreateSource(it) => declares(&it.name, &it.properties),
         Statement::CreateAsSelect(it) => declares(&it.name, &it.properties),
-        Statement::InsertInto(it) => Does::Insert(it.target.name.to_string()),
-        Statement::InsertValues(it) => Does::Insert(it.target.name.to_string()),
-        Statement::AlterSource { .. } | Statement::CreateType { .. } | Statement::Pause(_) | Statement::Resume(_) => Does::Change,
-        Statement::Terminate(query) => Does::Drop(query.as_ref().map_or_else(|| "ALL".to_owned(), |id| id.name.to_string())),
-        Statement::DropSource { name, delete_topic: true, .. } => Does::DropWithTopic(name.name.to_string()),
-        Statement::DropSource { name, .. } | Statement::DropType { name, .. } => Does::Drop(name.name.to_string()),
-        Statement::CreateConnector { .. } => Does::Connector(None),
-        Statement::DropConnector { name, .. } => Does::Connector(Some(name.name.to_string())),
+        Statement::InsertInto(it) => Effect::Insert(it.target.name.to_string()),
+        Statement::InsertValues(it) => Effect::Insert(it.target.name.to_string()),
+        Statement::AlterSource { .. } | Statement::CreateType { .. } | Statement::Pause(_) | Statement::Resume(_) => Effect::Change,
+        Statement::Terminate(query) => Effect::Drop(query.as_ref().map_or_else(|| "ALL".to_owned(), |id| id.name.to_string())),
+        Statement::DropSource { name, delete_topic: true, .. } => Effect::DropWithTopic(name.name.to_string()),
+        Statement::DropSource { name, .. } | Statement::DropType { name, .. } => Effect::Drop(name.name.to_string()),
+        Statement::CreateConnector { .. } => Effect::Connector(None),
+        Statement::DropConnector { name, .. } => Effect::Connector(Some(name.name.to_string())),
         Statement::Print(_) => return refused("PRINT", "open the topic's records"),
         _ => return refused("settings, variables, scripts or assertions", "use 'ottla sql' for them"),
     })
@@ -71,7 +71,7 @@ fn judge(statement: &Statement) -> Result<Does> {
 /// Puts a message on one line, and drops its copy of the statement, which the editor has.
 pub(super) fn tidied(mut problem: Problem) -> Problem {
     // The message may quote field names, which are untrusted producer input.
-    let message = without_links(&inert::escaped(&problem.message, &['\n']));
+    let message = without_links(&escape::escaped(&problem.message, &['\n']));
     let lines = message.lines().take_while(|line| !line.starts_with("Statement: "));
     let ended = |line: &str| format!("{line}{}", if line.ends_with(['.', '?', '!', ':', ',', ';']) { "" } else { "." });
     problem.message = lines.map(str::trim).filter(|line| !line.is_empty()).map(ended).collect::<Vec<_>>().join(" ");
@@ -90,7 +90,7 @@ pub(super) fn refused(error: &SqlError, script: &str) -> Problem {
 pub(super) struct Step {
     /// The statement's text, including its semicolon.
     pub(super) text: String,
-    pub(super) does: Does,
+    pub(super) does: Effect,
     /// Where it begins in the script, in bytes.
     start: usize,
 }
@@ -118,19 +118,19 @@ pub(super) fn steps(script: &str) -> Result<Vec<Step>> {
         return Err(wrong("sql", &format!("1 to {MAX_STATEMENTS} statements")));
     };
     let terminated = format!("{}{}", &script[..last.place.end as usize], if last.terminated { "" } else { ";" });
-    let step = |piece: Piece<'_>| Ok(Step { does: does(&piece, script)?, text: piece.text.to_owned(), start: piece.place.start as usize });
+    let step = |piece: StatementText<'_>| Ok(Step { does: does(&piece, script)?, text: piece.text.to_owned(), start: piece.place.start as usize });
     pieces(&terminated).into_iter().map(step).collect()
 }
 
-fn does(piece: &Piece<'_>, script: &str) -> Result<Does> {
+fn does(piece: &StatementText<'_>, script: &str) -> Result<Effect> {
     let error = match piece.parse(&AnyType, Grammar::Server) {
-        Ok(statement) => return judge(&statement),
+        Ok(statement) => return classify(&statement),
         Err(_) if is_ad_hoc(piece.text) => match parse_query(&in_place(piece.text, &script[..piece.place.start as usize]), &AnyType) {
-            Ok(_) => return Ok(Does::Select),
+            Ok(_) => return Ok(Effect::Select),
             Err(error) => error,
         },
         // The name of a topic may have dots and hyphens.
-        Err(_) if described_topic(piece.text).is_some() => return Ok(Does::Describe),
+        Err(_) if described_topic(piece.text).is_some() => return Ok(Effect::Describe),
         Err(error) => error,
     };
     Err(refused(&error, script))

@@ -19,29 +19,29 @@ use tokio::runtime::Handle;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::rows::{Answer, MAX_ROWS, Origin, TICK, cell};
+use super::rows::{ResultBuffer, MAX_ROWS, Origin, EVENT_INTERVAL, cell};
 use super::statements::{Step, described_topic, refused};
 use crate::call::{Call, Events};
 use crate::fields::Fields;
 use crate::problem::{Cause, Problem, Result};
-use crate::records::secrets::hidden_parts;
+use crate::records::secrets::redacted_parts;
 
 const MAX_MEMORY_BYTES: usize = 128 << 20;
 const MAX_WRITTEN_BYTES: u64 = 2 << 30;
 const MAX_TIME: Duration = Duration::from_secs(120);
-const BEYOND_LIMITS: &str = "choose fewer records with WHERE, or run the query with 'ottla sql'";
+const LIMIT_HINT: &str = "choose fewer records with WHERE, or run the query with 'ottla sql'";
 
 /// Limits concurrent queries globally. Each principal has a smaller limit in its `Clients`.
 static RUNNING: Semaphore = Semaphore::const_new(4);
 
-type Turn = (OwnedSemaphorePermit, SemaphorePermit<'static>);
+type QueryPermit = (OwnedSemaphorePermit, SemaphorePermit<'static>);
 
 /// Reads topics for one statement, on fresh connections so that it sees new partitions.
 pub(super) struct Reader<'a> {
     call: &'a Call,
     /// `None` only during `drop`.
     topics: Option<Topics>,
-    turn: Option<Turn>,
+    turn: Option<QueryPermit>,
     has_hidden: Arc<AtomicBool>,
 }
 
@@ -53,7 +53,7 @@ impl<'a> Reader<'a> {
         let has_hidden = Arc::new(AtomicBool::new(false));
         let notes_hiding = Arc::clone(&has_hidden);
         let mask = move |topic: &str, key: &[u8], value: &[u8]| {
-            hidden_parts(topic, key, value).inspect(|_| notes_hiding.store(true, Ordering::Relaxed))
+            redacted_parts(topic, key, value).inspect(|_| notes_hiding.store(true, Ordering::Relaxed))
         };
         let confinement = Confinement { mask: Some(Box::new(mask)), max_written_bytes: Some(MAX_WRITTEN_BYTES), holds_rows: true };
         let topics = Topics::confined(Admin::new(consumer.cluster().clone()), consumer, registry, MAX_MEMORY_BYTES, confinement);
@@ -79,26 +79,26 @@ impl<'a> Reader<'a> {
 
     /// Answers SHOW TOPICS, or SHOW ALL TOPICS.
     pub(super) async fn send_names(self, shows_all: bool, events: &Events) -> Result<()> {
-        let (names, mut answer) = (self.topics().names().await?, Answer::new(Origin::Topics));
+        let (names, mut answer) = (self.topics().names().await?, ResultBuffer::new(Origin::Topics));
         let listed: Value = names.iter().filter(|name| shows_all || !name.starts_with('_')).map(|name| json!({"name": name})).collect();
         answer.add_entity(&json!({"topics": listed}));
         answer.send(events, true).await
     }
 
     /// Answers a query or a DESCRIBE. Dropping the future cancels it.
-    pub(super) async fn send(mut self, query: &Step, mut answer: Answer, events: &Events) -> Result<()> {
-        self.turn = Some(self.wait_for_turn(&mut answer, events).await?);
+    pub(super) async fn send(mut self, query: &Step, mut answer: ResultBuffer, events: &Events) -> Result<()> {
+        self.turn = Some(self.acquire_permit(&mut answer, events).await?);
         let answer = RefCell::new(answer);
         let outcome = {
-            let (mut work, mut deadline, mut ticks) = (pin!(self.run(query, &answer)), pin!(sleep(MAX_TIME)), interval(TICK));
+            let (mut work, mut deadline, mut ticks) = (pin!(self.run(query, &answer)), pin!(sleep(MAX_TIME)), interval(EVENT_INTERVAL));
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 tokio::select! {
                     biased;
-                    () = &mut deadline => break Err(Cause::Limit.because("the query was stopped after 2 minutes").advise(BEYOND_LIMITS)),
+                    () = &mut deadline => break Err(Cause::Limit.because("the query was stopped after 2 minutes").advise(LIMIT_HINT)),
                     outcome = &mut work => break outcome,
                     // Waiting for a slow browser would also delay the limit checks.
-                    _ = ticks.tick() => if events.has_room() {
+                    _ = ticks.tick() => if events.has_capacity() {
                         let event = answer.borrow_mut().take_event(false);
                         events.send(event).await?;
                     },
@@ -115,11 +115,11 @@ impl<'a> Reader<'a> {
     }
 
     /// Queries wait in the order of their arrival, and none runs for long.
-    async fn wait_for_turn(&self, answer: &mut Answer, events: &Events) -> Result<Turn> {
+    async fn acquire_permit(&self, answer: &mut ResultBuffer, events: &Events) -> Result<QueryPermit> {
         let own = Arc::clone(&self.call.clients().queries);
-        let mut turn = pin!(async { Ok::<Turn, AcquireError>((own.acquire_owned().await?, RUNNING.acquire().await?)) });
+        let mut turn = pin!(async { Ok::<QueryPermit, AcquireError>((own.acquire_owned().await?, RUNNING.acquire().await?)) });
         // The events also keep proxies from closing the stream.
-        let mut ticks = interval(25 * TICK);
+        let mut ticks = interval(25 * EVENT_INTERVAL);
         loop {
             tokio::select! {
                 biased;
@@ -135,7 +135,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    async fn run(&self, query: &Step, answer: &RefCell<Answer>) -> Result<()> {
+    async fn run(&self, query: &Step, answer: &RefCell<ResultBuffer>) -> Result<()> {
         let script = self.call.text("sql")?;
         if let Some((name, text)) = described_topic(&query.text) {
             let described = self.topics().describe(&name, &text).await.map_err(|error| {
@@ -152,7 +152,7 @@ impl<'a> Reader<'a> {
         }
         // One extra row detects truncation.
         let request = Request { text: &query.in_place(script), properties: &BTreeMap::new(), row_limit: Some(MAX_ROWS as u64 + 1) };
-        let mut sink = ToPage { answer, types: Vec::new() };
+        let mut sink = BrowserSink { answer, types: Vec::new() };
         self.topics().answer(request, &mut sink).await.map(drop).map_err(|error| problem_of(error, script))
     }
 }
@@ -185,18 +185,18 @@ fn problem_of(error: anyhow::Error, script: &str) -> Problem {
     // The console has no such flag.
     let needs_memory = message.split_once(" Raise --max-memory").map(|(cause, _)| cause);
     match (needs_memory.or(error.is::<DiskLimit>().then_some(message.as_str())), error.downcast_ref::<SqlError>()) {
-        (Some(cause), _) => Cause::Limit.because(cause).advise(BEYOND_LIMITS),
+        (Some(cause), _) => Cause::Limit.because(cause).advise(LIMIT_HINT),
         (None, Some(refusal)) => refused(refusal, script),
         (None, None) => error.into(),
     }
 }
 
-struct ToPage<'a> {
-    answer: &'a RefCell<Answer>,
+struct BrowserSink<'a> {
+    answer: &'a RefCell<ResultBuffer>,
     types: Vec<SqlType>,
 }
 
-impl Sink for ToPage<'_> {
+impl Sink for BrowserSink<'_> {
     fn begin(&mut self, schema: &LogicalSchema) -> anyhow::Result<()> {
         self.types = schema.columns.iter().map(|column| column.sql_type.clone()).collect();
         let columns = schema.columns.iter().map(|column| json!({"name": cell(&column.name), "type": column.sql_type.base_name()}));

@@ -11,7 +11,7 @@ use ottla_java::json::{self, Dialect, Json, Members, is_integer};
 use ottla_java::time::calendar::DAY_MS;
 
 use super::write::in_field;
-use crate::fit::check_fit;
+use crate::validation::validate_value;
 use crate::{BigDecimal, ConnectError, Logical, Result, SchemaRef, Struct, Type, Value};
 use crate::{decimal, maps};
 
@@ -166,7 +166,7 @@ impl Reader {
         let Some(schema) = schema else { return schemaless(node, false) };
         let value = self.typed(schema, node)?;
         if std::mem::take(&mut self.has_made_null) && !value.is_null() {
-            check_fit(schema, &value, None)?;
+            validate_value(schema, &value, None)?;
         }
         Ok(value)
     }
@@ -215,7 +215,7 @@ impl Reader {
             (Type::String, Json::String(text)) => text.as_ref().into(),
             (Type::Bytes, Json::String(text)) => Value::Bytes(binary(text).map_err(|error| error.context("Invalid bytes field"))?.into()),
             (Type::Array(_), _) => Value::Array(Vec::new()),
-            (Type::Struct(_), _) => return Err(misshapen("Structs should be encoded as JSON objects, but found", node)),
+            (Type::Struct(_), _) => return Err(structure_error("Structs should be encoded as JSON objects, but found", node)),
             _ => {
                 self.has_made_null = true;
                 Value::Null
@@ -239,17 +239,17 @@ impl Reader {
                     entries.push((name.as_ref().into(), self.typed(values, member)?));
                 }
             }
-            (Type::String, _) => return Err(misshapen("Maps with string fields should be encoded as JSON objects, but found", node)),
+            (Type::String, _) => return Err(structure_error("Maps with string fields should be encoded as JSON objects, but found", node)),
             (_, Json::Array(pairs)) => {
                 for pair in pairs {
-                    let Json::Array(pair) = pair else { return Err(misshapen("Found invalid map entry instead of array tuple:", pair)) };
+                    let Json::Array(pair) = pair else { return Err(structure_error("Found invalid map entry instead of array tuple:", pair)) };
                     let [key, value] = &pair[..] else {
                         return Err(ConnectError::data(format!("Found invalid map entry, expected length 2 but found :{}", pair.len())));
                     };
                     entries.push((self.typed(keys, key)?, self.typed(values, value)?));
                 }
             }
-            _ => return Err(misshapen("Maps with non-string fields should be encoded as JSON array of tuples, but found", node)),
+            _ => return Err(structure_error("Maps with non-string fields should be encoded as JSON array of tuples, but found", node)),
         }
         Ok(hash_map(entries))
     }
@@ -272,7 +272,7 @@ impl Reader {
 }
 
 fn logical_value(logical: Logical, schema: &SchemaRef, node: &Json<'_>) -> Result<Value> {
-    let wrong = |wanted| misshapen(&format!("Invalid type for {logical:?}, underlying representation should be {wanted} but was"), node);
+    let wrong = |wanted| structure_error(&format!("Invalid type for {logical:?}, underlying representation should be {wanted} but was"), node);
     match (logical, node) {
         (Logical::Decimal, Json::Number(text)) => exact(text).map(Value::from),
         (Logical::Decimal, Json::String(text)) => {
@@ -293,7 +293,7 @@ fn logical_value(logical: Logical, schema: &SchemaRef, node: &Json<'_>) -> Resul
 }
 
 #[cold]
-fn misshapen(message: &str, node: &Json<'_>) -> ConnectError {
+fn structure_error(message: &str, node: &Json<'_>) -> ConnectError {
     let kind = match node {
         Json::Null => "NULL",
         Json::Bool(_) => "BOOLEAN",

@@ -103,11 +103,11 @@ pub fn read(node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
             None => return Err(ConnectError::data(format!("Unknown schema type: {}", other.escape_debug()))),
         },
     };
-    described(ty, node, reader)
+    with_attributes(ty, node, reader)
 }
 
 /// Builds a schema from `ty` and the other attributes in `node`.
-fn described(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
+fn with_attributes(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
     let text = |name| node.get(name).and_then(Json::as_str).map(str::to_owned);
     let mut schema = Schema::new(ty).with_optional(matches!(node.get("optional"), Some(Json::Bool(true))));
     (schema.name, schema.doc) = (text("name"), text("doc"));

@@ -8,7 +8,7 @@ use ottla_java::json::{base64, integer, list, stream_string as string};
 use ottla_java::time::calendar::{DAY_MS, clock_text, date_text, timestamp_text};
 
 use crate::decimal;
-use crate::fit::{has_type, java_class};
+use crate::validation::{has_type, java_class};
 use crate::{ConnectError, Data, Logical, Result, Schema, Struct, Type, Value};
 
 /// Defaults within defaults can multiply a small record, so they are not written beyond this size.

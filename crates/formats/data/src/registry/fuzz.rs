@@ -2,7 +2,7 @@
 
 use ottla_schema::{SchemaType, Strictness};
 
-use super::{Options, Plan};
+use super::{Options, ValueCodec};
 use crate::{Bytes, ErrorKind};
 
 /// The input is an options byte, a schema line and a record. Each format that accepts the schema
@@ -43,7 +43,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
     readers
 }
 
-fn plan(format: SchemaType, text: &str, options: Options) -> Option<Box<dyn Plan>> {
+fn plan(format: SchemaType, text: &str, options: Options) -> Option<Box<dyn ValueCodec>> {
     let parsed = ottla_schema::parse(format, text, &[], Strictness::New).ok()?;
     super::plan(&*parsed, &[], &[0], options).ok()
 }

@@ -1,6 +1,6 @@
 //! Converts values to and from the Schema Registry formats: Avro, Protobuf and JSON Schema.
 //!
-//! Each format makes the text of a schema from a [`Schema`], and a [`Plan`] from a registered text.
+//! Each format makes the text of a schema from a [`Schema`], and a [`ValueCodec`] from a registered text.
 //! The plan reads and writes records. The caller talks to the registry.
 
 mod avro;
@@ -16,7 +16,7 @@ use ottla_schema::{Dependency, SchemaType};
 
 pub use self::avro::standalone::AvroWriter;
 pub use self::fuzz::fuzz_registry;
-pub use self::model::{Plan, Tell};
+pub use self::model::{ValueCodec, WarnFn};
 pub use self::options::Options;
 use crate::{Result, Schema};
 
@@ -30,7 +30,7 @@ pub fn text(schema_type: SchemaType, schema: Option<&Schema>, options: Options) 
 }
 
 /// Returns the reader and writer of a schema's records. `path` holds the indexes of a Protobuf message.
-pub fn plan(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32], options: Options) -> Result<Box<dyn Plan>> {
+pub fn plan(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32], options: Options) -> Result<Box<dyn ValueCodec>> {
     match parsed.schema_type() {
         SchemaType::Avro => avro::plan::plan(parsed, options),
         SchemaType::Json => json_schema::plan(parsed, dependencies, options),

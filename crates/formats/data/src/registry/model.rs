@@ -18,18 +18,18 @@ const MAX_TYPES: usize = 200_000;
 const MAX_PROTOBUF_TYPES: usize = 500_000;
 
 /// A callback that receives a one-line warning for the user.
-pub type Tell<'a> = &'a dyn Fn(&str);
+pub type WarnFn<'a> = &'a dyn Fn(&str);
 
 /// Reads and writes the records of one registered schema, without the schema's id.
-pub trait Plan: Send + Sync {
+pub trait ValueCodec: Send + Sync {
     /// Returns `None` if the schema allows every value.
     fn schema(&self) -> Option<&SchemaRef>;
 
     /// Reads a record and warns about data that is lost. Each warning is reported only once.
-    fn read(&self, bytes: Bytes, tell: Tell<'_>) -> Result<Data>;
+    fn read(&self, bytes: Bytes, tell: WarnFn<'_>) -> Result<Data>;
 
     /// Writes a record and warns about values that readers may decode differently.
-    fn write(&self, value: &Value, out: &mut Vec<u8>, tell: Tell<'_>) -> Result<()>;
+    fn write(&self, value: &Value, out: &mut Vec<u8>, tell: WarnFn<'_>) -> Result<()>;
 }
 
 /// Limits the types or values created from an input, because a few bytes can expand to many.
@@ -64,7 +64,7 @@ pub(super) fn deeper(depth: usize) -> Result<usize> {
     if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(ConnectError::data(format!("it nests deeper than {MAX_DEPTH} levels"))) }
 }
 
-pub(super) fn misfit(value: &Value, schema: &Schema) -> ConnectError {
+pub(super) fn type_mismatch(value: &Value, schema: &Schema) -> ConnectError {
     let found = match value {
         Value::Null => "null",
         Value::Boolean(_) => "a boolean",
@@ -91,7 +91,7 @@ pub(super) fn from_integer(number: i64, schema: &Schema) -> Result<Value> {
         (Type::Int32, _) => number.try_into().ok().map(Value::Int32),
         _ => Some(Value::Int64(number)),
     };
-    value.ok_or_else(|| misfit(&Value::Int64(number), schema))
+    value.ok_or_else(|| type_mismatch(&Value::Int64(number), schema))
 }
 
 /// Converts a value to an integer, if it fits the schema's range and logical type.
@@ -101,7 +101,7 @@ pub(super) fn to_integer(value: &Value, schema: &Schema) -> Result<i64> {
         (Value::Timestamp(number), None | Some(Logical::Timestamp)) => Some(*number),
         _ => value.as_i64(),
     };
-    let number = number.ok_or_else(|| misfit(value, schema))?;
+    let number = number.ok_or_else(|| type_mismatch(value, schema))?;
     from_integer(number, schema).map(|_| number)
 }
 
@@ -113,7 +113,7 @@ pub(super) fn to_real(value: &Value, schema: &Schema) -> Result<f64> {
         _ => value.as_i64().filter(|number| number.unsigned_abs() <= 1 << 53).map(|number| number as f64),
     };
     let fits = |number: &f64| schema.ty != Type::Float32 || number.is_nan() || f64::from(*number as f32) == *number;
-    number.filter(fits).ok_or_else(|| misfit(value, schema))
+    number.filter(fits).ok_or_else(|| type_mismatch(value, schema))
 }
 
 pub(super) fn from_bytes(bytes: Bytes, schema: &Schema) -> Result<Value> {
@@ -128,7 +128,7 @@ pub(super) fn to_bytes<'a>(value: &'a Value, schema: &Schema) -> Result<Cow<'a, 
     match (value, schema.logical()) {
         (Value::Bytes(bytes), None) => Ok(Cow::Borrowed(bytes)),
         (Value::Decimal(number), Some(Logical::Decimal)) => decimal::to_bytes(schema, number).map(Cow::Owned),
-        _ => Err(misfit(value, schema)),
+        _ => Err(type_mismatch(value, schema)),
     }
 }
 
@@ -158,7 +158,7 @@ pub(super) fn is_oneof(schema: &Schema) -> bool {
 
 /// Returns the members of a struct or map in the registered schema's field order. A member with no
 /// matching field is an error, because it would be lost.
-pub(super) fn aligned<'a, T>(
+pub(super) fn align_fields<'a, T>(
     value: &'a Value,
     schema: &Schema,
     fields: &IndexMap<String, T>,
@@ -182,10 +182,10 @@ pub(super) fn aligned<'a, T>(
         Value::Struct(own) => members(own, options).enumerate().try_for_each(|(index, (name, member))| place(index, name, member))?,
         Value::Map(entries) => {
             for (index, (key, member)) in entries.iter().enumerate() {
-                place(index, key.as_str().ok_or_else(|| misfit(value, schema))?, member)?;
+                place(index, key.as_str().ok_or_else(|| type_mismatch(value, schema))?, member)?;
             }
         }
-        _ => return Err(misfit(value, schema)),
+        _ => return Err(type_mismatch(value, schema)),
     }
     Ok(slots)
 }

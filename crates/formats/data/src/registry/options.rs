@@ -16,5 +16,5 @@ pub struct Options {
     pub validates: bool,
     pub numeric_decimals: bool,
     /// Reject trailing bytes after an Avro value. Java's readers ignore them.
-    pub refuses_leftovers: bool,
+    pub rejects_trailing_bytes: bool,
 }

@@ -3,12 +3,12 @@
 use ottla_schema::{CodecOptions, SchemaType, Strictness};
 use proptest::prelude::*;
 
-use super::{Options, Plan};
+use super::{Options, ValueCodec};
 use crate::{BigDecimal, Bytes, Data, ErrorKind, Field, Result, Schema, SchemaRef, Struct, Type, Value};
 
 static FORMATS: [SchemaType; 3] = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json];
 
-fn plan(format: SchemaType, text: &str, options: Options) -> Result<Box<dyn Plan>> {
+fn plan(format: SchemaType, text: &str, options: Options) -> Result<Box<dyn ValueCodec>> {
     let parsed = ottla_schema::parse(format, text, &[], Strictness::New).unwrap_or_else(|error| panic!("{error}: {text}"));
     super::plan(&*parsed, &[], &[0], options)
 }
@@ -56,7 +56,7 @@ fn with_nulls() -> Options {
 }
 
 #[test]
-fn a_record_comes_back_from_each_format() {
+fn a_record_round_trips_in_each_format() {
     let wrappers = Options { wrapper_for_nullables: true, numeric_decimals: true, validates: true, ..Options::default() };
     for (format, options) in FORMATS.into_iter().flat_map(|format| [(format, with_nulls()), (format, wrappers)]) {
         for data in [order(), Data::new(Schema::new(Type::String), "key"), Data::new(Schema::new(Type::Bytes), Bytes::from_static(b"k"))] {
@@ -97,7 +97,7 @@ fn an_avro_schema_has_the_properties_that_confluents_converter_reads() {
 }
 
 #[test]
-fn avro_takes_a_row_twice_whose_column_has_the_default_nan() {
+fn avro_can_reuse_a_struct_with_a_nan_default() {
     let column = Schema::new(Type::Float64).with_default(Value::Float64(f64::NAN));
     let row = structure("a.Row", vec![("x", column, Value::Float64(0.0))]);
     let of_row = Schema::clone(row.schema.as_ref().expect("a schema"));
@@ -106,7 +106,7 @@ fn avro_takes_a_row_twice_whose_column_has_the_default_nan() {
 }
 
 #[test]
-fn a_value_without_a_schema_comes_back() {
+fn a_schemaless_value_round_trips() {
     let data = Data::schemaless(Value::Map(vec![("a".into(), Value::Array(vec![Value::Int64(1), Value::Null, Value::Float64(0.5)]))]));
     for format in [SchemaType::Avro, SchemaType::Json] {
         let (text, bytes) = written(format, &data, Options::default());
@@ -163,7 +163,7 @@ fn the_members_of_a_union_are_told_apart_by_their_namespaces() {
 }
 
 #[test]
-fn a_name_keeps_the_type_that_it_had_where_it_was_written() {
+fn a_type_name_resolves_in_its_original_namespace() {
     // Printed as one text, the last `U` stands in the namespace `a`, where it would mean `a.U`.
     let with = |name: &str, of: &str| format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"n","type":{of}}}]}}"#);
     let dependencies = [("U", with("U", r#""int""#)), ("a.V", with("a.V", r#""U""#))];
@@ -187,7 +187,7 @@ fn connect_and_the_tools_agree_on_odd_avro_records() {
         (ints, &[1, 2, 6, 0], Some("[3]")),
     ];
     for (text, bytes, expected) in cases {
-        let connect = plan(SchemaType::Avro, text, Options { refuses_leftovers: true, ..Options::default() }).expect("a plan");
+        let connect = plan(SchemaType::Avro, text, Options { rejects_trailing_bytes: true, ..Options::default() }).expect("a plan");
         assert_eq!(
             connect.read(Bytes::copy_from_slice(bytes), &|_| ()).ok().map(|data| data.value.to_string()).as_deref(),
             expected,
@@ -217,7 +217,7 @@ fn a_fixed_decimal_keeps_a_default_of_one_zero_byte() {
 }
 
 #[test]
-fn a_name_that_avro_would_take_for_another_is_refused() {
+fn an_ambiguous_avro_name_is_rejected() {
     let named = |name: &str| Schema::structure(vec![Field::new("n", Schema::new(Type::Int32))]).with_name(name);
     let fields = [("x", "U"), ("y", "a.U"), ("z", "U")].map(|(field, name)| Field::new(field, named(name)));
     let text = |name: &str| super::text(SchemaType::Avro, Some(&Schema::structure(fields.to_vec()).with_name(name)), Options::default());
@@ -279,7 +279,7 @@ fn a_json_object_keeps_the_members_of_every_part_of_an_all_of() {
 }
 
 #[test]
-fn json_maps_arrays_and_integers_keep_what_any_part_of_an_all_of_says() {
+fn json_all_of_merges_map_array_and_integer_types() {
     let (map, object) = (r#"{"type":"object","additionalProperties":{"type":"string"}}"#, r#"{"type":"object","required":["x"]}"#);
     let ids = r#"{"type":"array","items":{"properties":{"id":{"type":"integer"}}}}"#;
     let amounts = r#"{"type":"array","items":{"properties":{"amount":{"type":"integer"}}}}"#;
@@ -308,7 +308,7 @@ fn a_json_union_takes_the_branch_that_keeps_the_digits() {
 }
 
 #[test]
-fn what_the_latest_version_cannot_hold_is_refused() {
+fn values_that_do_not_fit_the_latest_schema_are_rejected() {
     let latest = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"b","type":"string","default":"x"}]}"#;
     let write = |entries: &[(&str, i64)]| {
         let (value, mut out) = (Value::Map(entries.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()), Vec::new());
@@ -331,7 +331,7 @@ fn a_message_without_a_required_field_is_not_written() {
 }
 
 #[test]
-fn groups_and_the_features_of_editions_are_obeyed() {
+fn protobuf_groups_and_edition_features_are_applied() {
     let proto2 = "message R { optional int32 a = 1; repeated group G = 2 { optional int32 x = 1; } }";
     let edition = "edition = '2023'; option features.message_encoding = DELIMITED; message R {
         int32 a = 1; R.N n = 2; int32 b = 3 [features.field_presence = IMPLICIT]; map<int32, N> m = 4; repeated int32 r = 5;
@@ -362,7 +362,7 @@ fn milliseconds_are_not_written_as_microseconds() {
 }
 
 #[test]
-fn a_name_is_refused_or_scrubbed_and_never_spliced() {
+fn an_invalid_name_is_rejected_or_scrubbed_and_never_injected() {
     let data = structure("R", vec![("1 a;}", Schema::new(Type::Int32), Value::Int32(1))]);
     for format in [SchemaType::Avro, SchemaType::Protobuf] {
         assert!(
@@ -404,7 +404,7 @@ fn defaults_cannot_multiply_a_small_record() {
 }
 
 #[test]
-fn no_damage_makes_a_reader_panic() {
+fn corrupt_records_do_not_panic() {
     for format in FORMATS {
         let (text, bytes) = written(format, &order(), with_nulls());
         let plan = plan(format, &text, with_nulls()).expect("a plan");
@@ -417,7 +417,7 @@ fn no_damage_makes_a_reader_panic() {
 }
 
 #[test]
-fn no_damage_to_a_schema_or_its_options_makes_a_format_panic() {
+fn corrupt_schemas_and_options_do_not_panic() {
     for format in FORMATS {
         let (text, record) = written(format, &order(), with_nulls());
         let input = [&[8][..], text.replace('\n', " ").as_bytes(), &b"\n"[..], &record[..]].concat();

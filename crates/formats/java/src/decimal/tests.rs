@@ -6,7 +6,7 @@ use super::*;
 
 /// tests/golden/decimals/Cases.java writes the table, and explains it.
 #[test]
-fn decimals_are_those_of_java() {
+fn decimals_match_java() {
     for line in include_str!("../../../../../tests/golden/decimals/cases.jsonl").lines() {
         let java: Value = serde_json::from_str(line).unwrap();
         let input = java["input"].as_str().unwrap();
@@ -40,7 +40,7 @@ fn digits_and_exponents_have_limits() {
 
 proptest! {
     #[test]
-    fn texts_and_bytes_are_read_back(bytes in prop::collection::vec(any::<u8>(), 1..20), scale in -50..50_i64) {
+    fn strings_and_bytes_round_trip(bytes in prop::collection::vec(any::<u8>(), 1..20), scale in -50..50_i64) {
         let number = from_bytes(&bytes, scale);
         prop_assert_eq!(parse(&text(&number)).unwrap().into_bigint_and_scale(), from_bytes(&to_bytes(&number), scale).into_bigint_and_scale());
         prop_assert_eq!(parse(&plain_text(&number)), Some(number));

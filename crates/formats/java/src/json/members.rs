@@ -9,7 +9,7 @@ use ottla_wire::internal::SharedSort;
 use super::tree::Json;
 
 /// Up to this many members, a linear search is faster than hashing.
-const FEW: usize = 16;
+const MAX_UNINDEXED: usize = 16;
 
 type Member<'a> = (Cow<'a, str>, Json<'a>);
 
@@ -85,7 +85,7 @@ impl<'a> Members<'a> {
 
 impl<'a> From<Vec<Member<'a>>> for Members<'a> {
     fn from(mut list: Vec<Member<'a>>) -> Members<'a> {
-        let mut places = (list.len() > FEW).then(|| Box::new(HashMap::with_capacity(list.len())));
+        let mut places = (list.len() > MAX_UNINDEXED).then(|| Box::new(HashMap::with_capacity(list.len())));
         let mut distinct = 0;
         for index in 0..list.len() {
             let name = &list[index].0;

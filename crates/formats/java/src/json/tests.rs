@@ -17,7 +17,7 @@ fn exact_text(mut json: Json<'_>) -> String {
 
 /// tests/golden/json/Cases.java writes the table, and explains it.
 #[test]
-fn each_option_reads_what_jacksons_reads() {
+fn each_dialect_option_matches_jackson() {
     let dialects = [
         ("", Dialect::STANDARD),
         ("comments", Dialect { has_comments: true, ..Dialect::STANDARD }),
@@ -41,14 +41,14 @@ fn each_option_reads_what_jacksons_reads() {
 }
 
 #[test]
-fn a_line_of_csv_is_not_its_first_value() {
+fn a_csv_line_is_not_parsed_as_its_first_value() {
     for text in ["true,false", "null,1", "1,2"] {
         assert!(Parser::new(text, Dialect::STANDARD).first().is_err(), "{text}");
     }
 }
 
 #[test]
-fn a_refusal_names_the_cause_and_the_place() {
+fn a_syntax_error_reports_cause_and_position() {
     let dialect = Dialect { has_comments: true, max_depth: 2, max_digits: 3, max_values: 4, ..Dialect::STANDARD };
     for (text, reason) in [
         ("{\n\"é\":1,}", "expected a name in double quotes but found '}' at line 2, column 7"),
@@ -74,7 +74,7 @@ fn the_deepest_value_needs_only_half_of_a_threads_stack() {
 }
 
 #[test]
-fn of_two_equally_near_texts_the_even_one_is_written() {
+fn float_formatting_rounds_ties_to_even() {
     let mut out = Vec::new();
     real(&mut out, 98_305_499_267.0 + 37.0 / 64.0);
     out.push(b' ');
@@ -94,7 +94,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_parsed_prints_as_what_parses_the_same(text in r#"[\[\]{}",:/*\\1é\n ]{0,12}"#) {
+    fn parsing_and_printing_round_trip(text in r#"[\[\]{}",:/*\\1é\n ]{0,12}"#) {
         if let Ok(json) = read(&text, Dialect { has_comments: true, ..Dialect::STANDARD }) {
             let printed = json.to_string();
             prop_assert_eq!(read(&printed, Dialect::STANDARD), Ok(json));
@@ -110,7 +110,7 @@ write(&mut out, &text);
     }
 
     #[test]
-    fn a_repeated_name_has_its_first_place_and_its_last_value(names in prop::collection::vec("[a-z]", 0..40)) {
+    fn a_duplicate_name_keeps_first_position_and_last_value(names in prop::collection::vec("[a-z]", 0..40)) {
         let members: Vec<String> = names.iter().enumerate().map(|(index, name)| format!("\"{name}\":{index}")).collect();
         let text = format!("{{{}}}", members.join(","));
         let theirs: serde_json::Value = serde_json::from_str(&text).unwrap();

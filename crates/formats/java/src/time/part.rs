@@ -1,7 +1,7 @@
 //! The compiled form of `SimpleDateFormat` and `DateTimeFormatter` patterns.
 
 use super::field::{Field, Style};
-use super::text::{OffsetForm, Token, tokens};
+use super::text::{OffsetFormat, Token, tokens};
 
 #[derive(Clone, Debug)]
 pub(super) enum Part {
@@ -10,11 +10,11 @@ pub(super) enum Part {
     Name(Field, Style),
     /// A UTC offset, with the string to print if it is zero.
     Offset {
-        form: OffsetForm,
+        form: OffsetFormat,
         zero: &'static str,
     },
     /// `GMT`, and then the offset if there is one.
-    GmtOffset(OffsetForm),
+    GmtOffset(OffsetFormat),
     ZoneId,
     ZoneName {
         is_long: bool,
@@ -28,11 +28,11 @@ pub(super) struct Number {
     pub(super) field: Field,
     pub(super) least: usize,
     pub(super) most: usize,
-    pub(super) form: Form,
+    pub(super) form: NumberStyle,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Form {
+pub(super) enum NumberStyle {
     Unsigned,
     Signed,
     /// A year, printed with `+` if it exceeds the minimum width.
@@ -47,7 +47,7 @@ pub(super) enum Form {
 
 impl Part {
     /// Returns the name or number part for a field whose pattern letter repeats `count` times.
-    pub(super) fn of_field(field: Field, count: usize, form: Form) -> Part {
+    pub(super) fn of_field(field: Field, count: usize, form: NumberStyle) -> Part {
         match (field, count) {
             (Field::Month | Field::Weekday, 4..) => Part::Name(field, Style::Long),
             (Field::Month, 3) | (Field::Era | Field::Weekday | Field::HalfDay, _) => Part::Name(field, Style::Short),

@@ -2,7 +2,7 @@
 
 use super::calendar::{Calendar, DAY_MS};
 use super::field::{Date, Field};
-use super::part::{Form, Number, Part};
+use super::part::{NumberStyle, Number, Part};
 use super::text::push_number;
 use super::zone::ZoneId;
 
@@ -93,13 +93,13 @@ fn print(part: &Part, temporal: &Temporal, out: &mut String) -> Result<(), Strin
 fn print_number(number: &Number, value: i64, out: &mut String) {
     let width = number.least;
     match number.form {
-        Form::Year if value.checked_ilog10().is_some_and(|log| log as usize >= width) => out.push('+'),
-        Form::SignedShortYear if value < 0 => out.push('-'),
+        NumberStyle::Year if value.checked_ilog10().is_some_and(|log| log as usize >= width) => out.push('+'),
+        NumberStyle::SignedShortYear if value < 0 => out.push('-'),
         _ => {}
     }
     let shown = match number.form {
-        Form::ShortYear | Form::SignedShortYear => value.abs() % 100,
-        Form::Fraction => value / 10_i64.pow(9 - width as u32),
+        NumberStyle::ShortYear | NumberStyle::SignedShortYear => value.abs() % 100,
+        NumberStyle::Fraction => value / 10_i64.pow(9 - width as u32),
         _ => value,
     };
     push_number(out, shown, width);

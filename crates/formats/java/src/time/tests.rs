@@ -44,7 +44,7 @@ fn times_are_read_as_by_java() {
 
 /// Java accepts all of these inputs.
 #[test]
-fn what_is_not_done_as_in_java_is_refused() {
+fn unsupported_java_behavior_is_rejected() {
     for (pattern, text) in [("d", "1E1"), ("YYYY u", "2024 8"), ("G YYYY", "BC 0044"), ("z", "IST")] {
         assert_eq!(simple_parse(pattern, text), None, "{pattern}");
     }
@@ -62,7 +62,7 @@ fn a_simple_format_reads_gmt_after_a_blank_and_by_its_long_name() {
 }
 
 #[test]
-fn a_formatter_reads_more_than_javas() {
+fn the_formatter_accepts_more_input_than_java() {
     assert_eq!(parse("d MMMM yyyy", "2 Jan 1970"), Ok(DAY_MS));
     assert_eq!(parse("YYYY-MM-dd", "1971-01-01"), Ok(365 * DAY_MS));
     assert_eq!(parse("E MM-dd", "Mon 01-02"), Ok(DAY_MS));

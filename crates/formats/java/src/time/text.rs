@@ -57,7 +57,7 @@ pub(super) fn leading_digits(text: &str) -> usize {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct OffsetForm {
+pub(super) struct OffsetFormat {
     separator: &'static str,
     /// How many of hours, minutes and seconds are always printed. Up to `most` are if non-zero.
     least: usize,
@@ -65,17 +65,17 @@ pub(super) struct OffsetForm {
     hour_digits: usize,
 }
 
-impl OffsetForm {
+impl OffsetFormat {
     /// `+01:00` or `+01:00:30`, as in the id of a zone.
-    pub(super) const ID: OffsetForm = OffsetForm::new(":", 2, 3);
+    pub(super) const ID: OffsetFormat = OffsetFormat::new(":", 2, 3);
 
-    pub(super) const fn new(separator: &'static str, least: usize, most: usize) -> OffsetForm {
-        OffsetForm { separator, least, most, hour_digits: 2 }
+    pub(super) const fn new(separator: &'static str, least: usize, most: usize) -> OffsetFormat {
+        OffsetFormat { separator, least, most, hour_digits: 2 }
     }
 
     /// Returns the form in which the hours need no leading zero.
-    pub(super) const fn unpadded(self) -> OffsetForm {
-        OffsetForm { hour_digits: 1, ..self }
+    pub(super) const fn unpadded(self) -> OffsetFormat {
+        OffsetFormat { hour_digits: 1, ..self }
     }
 
     /// Returns whether the offset prints as zero. Seconds count only if this format shows them.

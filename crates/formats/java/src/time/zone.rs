@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use jiff::Timestamp;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
-use super::text::{OffsetForm, take};
+use super::text::{OffsetFormat, take};
 
 /// The parsable zone names: short name, long name, the region for `DateTimeFormatter`, and the UTC
 /// offset in hours if `SimpleDateFormat` accepts it too. For a duplicate short name, the last wins.
@@ -65,17 +65,17 @@ pub struct ZoneId {
     pub(super) id: Cow<'static, str>,
     rules: TimeZone,
     /// The parsed abbreviation, which disambiguates the repeated hour when daylight time ends.
-    called: Option<&'static str>,
+    parsed_name: Option<&'static str>,
 }
 
 impl From<TimeZone> for ZoneId {
     fn from(rules: TimeZone) -> ZoneId {
-        ZoneId { id: rules.iana_name().unwrap_or("").to_owned().into(), rules, called: None }
+        ZoneId { id: rules.iana_name().unwrap_or("").to_owned().into(), rules, parsed_name: None }
     }
 }
 
 impl ZoneId {
-    pub const UTC: ZoneId = ZoneId { id: Cow::Borrowed("UTC"), rules: TimeZone::UTC, called: None };
+    pub const UTC: ZoneId = ZoneId { id: Cow::Borrowed("UTC"), rules: TimeZone::UTC, parsed_name: None };
 
     /// Reads `Z`, `+01:00`, `UTC`, `GMT+1` or `Europe/Paris`.
     pub fn of(id: &str) -> Result<ZoneId, String> {
@@ -95,9 +95,9 @@ impl ZoneId {
         match seconds {
             0 if prefix.is_empty() => id.push('Z'),
             0 => {}
-            _ => OffsetForm::ID.print(seconds, &mut id),
+            _ => OffsetFormat::ID.print(seconds, &mut id),
         }
-        Some(ZoneId { id: id.into(), rules: TimeZone::fixed(offset), called: None })
+        Some(ZoneId { id: id.into(), rules: TimeZone::fixed(offset), parsed_name: None })
     }
 
     /// Reads the name with which `text` begins, and returns its length too.
@@ -105,7 +105,7 @@ impl ZoneId {
         let begins = |name: &str| text.get(..name.len()).is_some_and(|front| front.eq_ignore_ascii_case(name));
         let names = READ_NAMES.iter().flat_map(|(short, long, region, _)| [(short, *short, region), (long, *short, region)]);
         let (name, short, region) = names.filter(|(name, ..)| begins(name)).max_by_key(|(name, ..)| name.len())?;
-        Some((ZoneId { called: Some(short), ..ZoneId::of(region).ok()? }, name.len()))
+        Some((ZoneId { parsed_name: Some(short), ..ZoneId::of(region).ok()? }, name.len()))
     }
 
     /// Returns the seconds east of Greenwich at an instant.
@@ -117,7 +117,7 @@ impl ZoneId {
     /// transition, unless the parsed abbreviation is the one that applies after the overlap.
     pub(super) fn offset_of_local(&self, local_ms: i64) -> i64 {
         let is_meant = |offset: Offset| {
-            self.called == Some(self.rules.to_offset_info(instant(local_ms - i64::from(offset.seconds()) * 1000)).abbreviation())
+            self.parsed_name == Some(self.rules.to_offset_info(instant(local_ms - i64::from(offset.seconds()) * 1000)).abbreviation())
         };
         match self.rules.to_ambiguous_timestamp(Offset::UTC.to_datetime(instant(local_ms))).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset,

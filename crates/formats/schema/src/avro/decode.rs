@@ -143,9 +143,9 @@ impl<'a> Decoder<'a> {
                 let first_key = printed.split(|&byte| byte == b'"').nth(1).and_then(|key| str::from_utf8(key).ok());
                 prepared.has_record || first_key.is_some_and(|key| prepared.positions.contains_key(key))
             }
-            _ if prepared.has_rival_scalars => {
+            _ if prepared.has_ambiguous_scalars => {
                 let json = str::from_utf8(printed).ok().and_then(|printed| syntax::read(printed, syntax::RECORD).ok());
-                json.and_then(|json| union::choose(types, branches, &json, Notation::Plain)) != Some(position)
+                json.and_then(|json| union::choose_branch(types, branches, &json, Notation::Plain)) != Some(position)
             }
             _ => false,
         }

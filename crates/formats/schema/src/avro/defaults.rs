@@ -13,7 +13,7 @@ pub(super) struct DefaultCheck {
     steps: usize,
 }
 
-enum Stop {
+enum Abort {
     TooLarge,
     ContainsOwner,
 }
@@ -21,7 +21,7 @@ enum Stop {
 /// Returns the first branch that matches a default, like Java. Adds the work done to `steps`.
 pub(super) fn branch(types: &Types, branches: &[Id], default: &Json<'_>, steps: &mut usize) -> Option<usize> {
     let mut check = DefaultCheck::default();
-    let position = branches.iter().position(|&branch| matches!(check.suits(types, branch, default, None, 0), Ok(true)));
+    let position = branches.iter().position(|&branch| matches!(check.matches_type(types, branch, default, None, 0), Ok(true)));
     *steps += check.steps;
     position
 }
@@ -30,7 +30,7 @@ impl DefaultCheck {
     /// `owner` is the record that has the field, once its names are linked.
     pub(super) fn check(&mut self, types: &Types, field: &Field, owner: Option<Id>) -> Result<(), SchemaError> {
         let Some(default) = &field.default else { return Ok(()) };
-        let reason = match self.suits(types, field.id, default, owner, 0) {
+        let reason = match self.matches_type(types, field.id, default, owner, 0) {
             Ok(true) => return Ok(()),
             Ok(false) => {
                 let name = |id: Id| if let Kind::Pending(name) = &types[id].kind { name } else { types[id].full_name() };
@@ -41,23 +41,23 @@ impl DefaultCheck {
                 };
                 format!("Invalid default: {} is not a value of the type {expected}", described(default))
             }
-            Err(Stop::ContainsOwner) => "Invalid default: it contains the record that has the field".to_owned(),
-            Err(Stop::TooLarge) => {
+            Err(Abort::ContainsOwner) => "Invalid default: it contains the record that has the field".to_owned(),
+            Err(Abort::TooLarge) => {
                 return Err(SchemaError::TooLarge(format!("the defaults exceed the limit of {AVRO_STEPS} values or {DEPTH} levels")));
             }
         };
         Err(SchemaError::Invalid(reason))
     }
 
-    fn suits(&mut self, types: &Types, id: Id, value: &Json<'_>, owner: Option<Id>, depth: usize) -> Result<bool, Stop> {
+    fn matches_type(&mut self, types: &Types, id: Id, value: &Json<'_>, owner: Option<Id>, depth: usize) -> Result<bool, Abort> {
         self.steps += 1;
         if self.steps > AVRO_STEPS || depth > DEPTH {
-            return Err(Stop::TooLarge);
+            return Err(Abort::TooLarge);
         }
         let mut all = |parts: &mut dyn Iterator<Item = (Id, Option<&Json<'_>>)>| {
             for (id, part) in parts {
                 let Some(part) = part else { return Ok(false) };
-                if !self.suits(types, id, part, owner, depth + 1)? {
+                if !self.matches_type(types, id, part, owner, depth + 1)? {
                     return Ok(false);
                 }
             }
@@ -73,13 +73,13 @@ impl DefaultCheck {
             (Kind::Long, _) => Ok(value.as_long().is_some()),
             (Kind::Array(inner), Json::Array(items)) => all(&mut items.iter().map(|item| (*inner, Some(item)))),
             (Kind::Map(inner), Json::Object(members)) => all(&mut members.values().map(|member| (*inner, Some(member)))),
-            (Kind::Record(_), Json::Object(_)) if owner == Some(id) => Err(Stop::ContainsOwner),
+            (Kind::Record(_), Json::Object(_)) if owner == Some(id) => Err(Abort::ContainsOwner),
             (Kind::Record(record), Json::Object(_)) => {
                 all(&mut record.fields.iter().map(|(name, field)| (field.id, value.get(name).or(field.default.as_ref()))))
             }
             (Kind::Union(branches), _) => {
                 for &branch in branches {
-                    if self.suits(types, branch, value, owner, depth)? {
+                    if self.matches_type(types, branch, value, owner, depth)? {
                         return Ok(true);
                     }
                 }

@@ -145,7 +145,7 @@ impl Encoder<'_> {
         self.spend(branches.len() / 8)?;
         let bare = match (notation, json) {
             (Notation::Default, Json::Object(_)) => defaults::branch(types, branches, json, &mut self.work),
-            _ => may_be_bare.then(|| union::choose(types, branches, json, notation)).flatten(),
+            _ => may_be_bare.then(|| union::choose_branch(types, branches, json, notation)).flatten(),
         };
         // If there is only one candidate branch, report its more specific error.
         let only = || {

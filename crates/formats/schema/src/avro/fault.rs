@@ -23,12 +23,12 @@ impl Fault {
         self
     }
 
-    pub(super) fn has_place(&self) -> bool {
+    pub(super) fn has_path(&self) -> bool {
         !self.0.steps.is_empty()
     }
 
     /// Adds the field path, starting at the root type of `types`.
-    pub(super) fn placed(self, types: &Types) -> CodecError {
+    pub(super) fn with_path(self, types: &Types) -> CodecError {
         let FaultDetail { reason, mut steps } = *self.0;
         if steps.len() > 16 {
             steps.splice(8..steps.len() - 8, [".(...)".to_owned()]);

@@ -15,10 +15,10 @@ pub(super) type Outcome = Option<usize>;
 
 /// A path in the reader's schema, stored as the index of its last step.
 #[derive(Clone, Copy)]
-pub(super) struct Place(Option<usize>);
+pub(super) struct PathId(Option<usize>);
 
-impl Place {
-    pub(super) const ROOT: Place = Place(None);
+impl PathId {
+    pub(super) const ROOT: PathId = PathId(None);
 }
 
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ struct Finding<'a> {
     mismatch: Mismatch<'a>,
     reader: Id,
     writer: Id,
-    place: Place,
+    place: PathId,
 }
 
 enum Entry<'a> {
@@ -64,16 +64,16 @@ enum Entry<'a> {
 #[derive(Default)]
 pub(super) struct Findings<'a> {
     entries: Vec<Entry<'a>>,
-    steps: Vec<(Place, Step<'a>)>,
+    steps: Vec<(PathId, Step<'a>)>,
 }
 
 impl<'a> Findings<'a> {
-    pub(super) fn step(&mut self, from: Place, step: Step<'a>) -> Place {
+    pub(super) fn step(&mut self, from: PathId, step: Step<'a>) -> PathId {
         self.steps.push((from, step));
-        Place(Some(self.steps.len() - 1))
+        PathId(Some(self.steps.len() - 1))
     }
 
-    pub(super) fn add(&mut self, mismatch: Mismatch<'a>, reader: Id, writer: Id, place: Place) -> Outcome {
+    pub(super) fn add(&mut self, mismatch: Mismatch<'a>, reader: Id, writer: Id, place: PathId) -> Outcome {
         self.entries.push(Entry::One(Finding { mismatch, reader, writer, place }));
         Some(self.entries.len() - 1)
     }
@@ -122,16 +122,16 @@ impl<'a> Findings<'a> {
         report
     }
 
-    fn way(&self, place: Place) -> Vec<Step<'a>> {
+    fn path_steps(&self, place: PathId) -> Vec<Step<'a>> {
         let positions = std::iter::successors(place.0, |&position| self.steps[position].0.0);
-        let mut way: Vec<_> = positions.map(|position| self.steps[position].1).collect();
-        way.reverse();
-        way
+        let mut path_steps: Vec<_> = positions.map(|position| self.steps[position].1).collect();
+        path_steps.reverse();
+        path_steps
     }
 
-    fn field(&self, place: Place, reader: &Types) -> String {
+    fn field(&self, place: PathId, reader: &Types) -> String {
         let mut field = reader[reader.root].simple_name().to_owned();
-        for step in self.way(place) {
+        for step in self.path_steps(place) {
             match step {
                 Step::Field(_, name, _) => field.extend([".", name]),
                 Step::Items | Step::Values => field.push_str("[]"),
@@ -141,9 +141,9 @@ impl<'a> Findings<'a> {
         field
     }
 
-    fn path(&self, place: Place, last: Option<&str>) -> String {
+    fn path(&self, place: PathId, last: Option<&str>) -> String {
         let mut parts = Vec::new();
-        for step in self.way(place) {
+        for step in self.path_steps(place) {
             match step {
                 Step::Field(position, ..) => parts.push(format!("fields/{position}")),
                 Step::Type => parts.push("type".to_owned()),
@@ -238,12 +238,12 @@ fn reason(finding: &Finding<'_>, reader: &Types, writer: &Types) -> String {
 /// aborts the check there, so it is the only finding and has no `errorType`.
 pub(super) fn ambiguous(
     findings: &Findings<'_>,
-    place: Place,
+    place: PathId,
     record: Id,
     reader: &Types,
     writer: &Types,
 ) -> Result<Incompatibility, SchemaError> {
-    let field = match findings.way(place).last() {
+    let field = match findings.path_steps(place).last() {
         Some(&Step::Field(position, name, id)) => format!("{name} type:{} pos:{position}", upper(&reader[id])),
         _ => String::new(),
     };

@@ -26,7 +26,7 @@ pub(crate) fn tags(schema: &dyn Schema, report: &mut Report) -> Result<(), Schem
         let Kind::Record(record) = &node.kind else { continue };
         for (name, field) in &record.fields {
             let name = report.name(node.full_name(), name)?;
-            report.tag(&name, super::tags::among(&field.properties));
+            report.tag(&name, super::tags::tags_in(&field.properties));
         }
     }
     Ok(())
@@ -152,7 +152,7 @@ fn type_names<'a>(types: &'a Types, id: Id, with_details: bool, report: &mut Rep
                 names.push(node.simple_name());
                 left.push(*inner);
             }
-            _ => names.push(meaning(node).filter(|_| with_details).unwrap_or(node.simple_name())),
+            _ => names.push(semantic_type(node).filter(|_| with_details).unwrap_or(node.simple_name())),
         }
     }
     Ok(names)
@@ -169,7 +169,7 @@ fn lossy_promotion(read: &Kind, written: &Kind) -> Option<String> {
 }
 
 /// Returns the logical type, or else the Kafka Connect or Debezium name that implies a unit.
-fn meaning(node: &Node) -> Option<&str> {
+fn semantic_type(node: &Node) -> Option<&str> {
     let key = match node.kind {
         _ if node.logical.is_some() => "logicalType",
         Kind::Int | Kind::Long => "connect.name",
@@ -190,7 +190,7 @@ fn changed_meaning(ours: &Node, theirs: &Node) -> Option<(&'static str, String)>
             (precision < digits).then_some(("DECIMAL_PRECISION_NARROWED", reason))
         };
     }
-    let (read, written) = (meaning(ours), meaning(theirs));
+    let (read, written) = (semantic_type(ours), semantic_type(theirs));
     // A UUID in a string is the same text without its logical type.
     if read == written || (read.is_none() && matches!((theirs.logical, &theirs.kind), (Some(Logical::Uuid), Kind::String))) {
         return None;

@@ -9,7 +9,7 @@ type Entries = Vec<(u32, Range<usize>)>;
 
 thread_local! {
     /// A buffer that is reused between records to avoid allocation.
-    static SPARE: Cell<Entries> = const { Cell::new(Vec::new()) };
+    static REUSED_ENTRIES: Cell<Entries> = const { Cell::new(Vec::new()) };
 }
 
 /// The hash code and output range of each entry of the maps that are being printed.
@@ -20,7 +20,7 @@ impl MapOrder {
     /// Returns the mark to pass to [`close`](Self::close).
     pub(super) fn open(&mut self) -> usize {
         if self.0.capacity() == 0 {
-            self.0 = SPARE.take();
+            self.0 = REUSED_ENTRIES.take();
         }
         self.0.len()
     }
@@ -54,7 +54,7 @@ impl Drop for MapOrder {
     fn drop(&mut self) {
         if (1..=4096).contains(&self.0.capacity()) {
             self.0.clear();
-            SPARE.set(std::mem::take(&mut self.0));
+            REUSED_ENTRIES.set(std::mem::take(&mut self.0));
         }
     }
 }

@@ -8,7 +8,7 @@ use super::types::{Field, Id, Kind, Node, Record, Types};
 
 /// How a reader's type matches a writer's, from the best way to the worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Closeness {
+pub(super) enum MatchQuality {
     Same,
     Alias,
     SimpleName,
@@ -16,23 +16,23 @@ pub(super) enum Closeness {
 }
 
 /// Compares two types that are not unions, without looking at the types in them.
-pub(super) fn closeness(read: &Node, written: &Node) -> Option<Closeness> {
+pub(super) fn match_quality(read: &Node, written: &Node) -> Option<MatchQuality> {
     if discriminant(&read.kind) != discriminant(&written.kind) {
-        return is_promotion(&read.kind, &written.kind).then_some(Closeness::Promotion);
+        return is_promotion(&read.kind, &written.kind).then_some(MatchQuality::Promotion);
     }
     match (&read.kind, &written.kind, read.named.as_ref().zip(written.named.as_ref())) {
         (Kind::Fixed(ours), Kind::Fixed(theirs), _) if ours != theirs => None,
         (_, _, Some((ours, theirs))) if ours.name != theirs.name => match ours.aliases.contains(&theirs.name) {
-            true => Some(Closeness::Alias),
-            false => answers_to(read, written).then_some(Closeness::SimpleName),
+            true => Some(MatchQuality::Alias),
+            false => names_match(read, written).then_some(MatchQuality::SimpleName),
         },
-        _ => Some(Closeness::Same),
+        _ => Some(MatchQuality::Same),
     }
 }
 
 /// Returns whether the names match in a compatibility check. Namespaces matter only in aliases.
-/// Unlike Java's reader and [`closeness`], its check ignores an alias into the null namespace.
-pub(super) fn answers_to(read: &Node, written: &Node) -> bool {
+/// Unlike Java's reader and [`match_quality`], its check ignores an alias into the null namespace.
+pub(super) fn names_match(read: &Node, written: &Node) -> bool {
     read.simple_name() == written.simple_name()
         || read.named.as_ref().zip(written.named.as_ref()).is_some_and(|(ours, theirs)| ours.has_alias(&theirs.name))
 }
@@ -50,9 +50,9 @@ pub(super) fn is_promotion(read: &Kind, written: &Kind) -> bool {
 
 /// Returns the first of the best-matching `candidates` in the reader's union for a writer's type.
 pub(super) fn branch(reader: &Types, branches: &[Id], candidates: impl Iterator<Item = usize> + Clone, written: &Node) -> Option<usize> {
-    let mut ranked = candidates.filter_map(|position| Some((closeness(&reader[branches[position]], written)?, position)));
+    let mut ranked = candidates.filter_map(|position| Some((match_quality(&reader[branches[position]], written)?, position)));
     let (best, first) = ranked.clone().min()?;
-    let (Closeness::SimpleName, Kind::Record(theirs)) = (best, &written.kind) else { return Some(first) };
+    let (MatchQuality::SimpleName, Kind::Record(theirs)) = (best, &written.kind) else { return Some(first) };
     // Records in different namespaces can share a name. The registry needs only one to match.
     let is_given = |(name, field): (&String, &Field)| field.default.is_some() || sources(name, field, theirs).next().is_some();
     let fits = |id: Id| matches!(&reader[id].kind, Kind::Record(ours) if ours.fields.iter().all(is_given));

@@ -51,7 +51,7 @@ pub use self::encode::write_default;
 pub use self::parser::{Outline, outline};
 use self::plan::Plan;
 use self::printer::Style;
-pub use self::resolver::{Resolver, Surplus};
+pub use self::resolver::{Resolver, ExtraFields};
 pub use self::syntax::Json;
 use self::types::{Kind, Types};
 use crate::compatibility::Policy;
@@ -71,7 +71,7 @@ pub fn types_of(schema: &dyn Schema) -> Option<&Arc<Types>> {
 
 /// Returns a schema's text as standard JSON, or `None` if it is not JSON even with comments allowed.
 pub fn without_comments(schema: &str) -> Option<String> {
-    syntax::kept(&syntax::read(schema, syntax::SCHEMA).ok()?, 2 * crate::limits::DEPTH).map(|json| json.to_string())
+    syntax::to_stored(&syntax::read(schema, syntax::SCHEMA).ok()?, 2 * crate::limits::DEPTH).map(|json| json.to_string())
 }
 
 #[derive(Debug)]
@@ -129,14 +129,14 @@ impl Schema for AvroSchema {
 
 impl Codec for Plan {
     fn decode(&self, _message_path: &[i32], bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
-        decode::decode(self, bytes, out).map_err(|fault| fault.placed(&self.types))
+        decode::decode(self, bytes, out).map_err(|fault| fault.with_path(&self.types))
     }
 
     fn validate(&self, _message_path: &[i32], bytes: &[u8], _scratch: &mut Vec<u8>) -> Result<(), CodecError> {
-        validate::validate(&self.types, bytes).map_err(|fault| fault.placed(&self.types))
+        validate::validate(&self.types, bytes).map_err(|fault| fault.with_path(&self.types))
     }
 
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
-        encode::encode(self, json, out).map_err(|fault| fault.placed(&self.types))
+        encode::encode(self, json, out).map_err(|fault| fault.with_path(&self.types))
     }
 }

@@ -7,7 +7,7 @@ use super::logical::Logical;
 use super::syntax::{Json, Members};
 use super::types::{Id, Kind, Node, Properties, Types};
 
-const MISFIT: &str = "the default does not match its type, which for a union is the first branch";
+const INVALID_DEFAULT: &str = "the default does not match its type, which for a union is the first branch";
 
 /// Returns the properties that come before the sorted ones.
 pub(super) fn leading_keys(node: &Node) -> &'static [&'static str] {
@@ -50,11 +50,11 @@ fn sorted_object(members: &Members<'static>, convert: &Convert<'_>) -> Result<Js
 /// Returns `None` where the registry drops the default: for a number or a string that does not suit
 /// the type, or the first branch of a union.
 pub(super) fn default(types: &Types, id: Id, value: &Json<'static>) -> Result<Option<Json<'static>>, &'static str> {
-    let part = |id: Id, value: &Json<'static>| default(types, id, value)?.ok_or(MISFIT);
+    let part = |id: Id, value: &Json<'static>| default(types, id, value)?.ok_or(INVALID_DEFAULT);
     // A float keeps the digits that it is printed with.
     let float = |number: f64| Json::Double((number as f32).to_string().parse().unwrap_or(number));
     Ok(match (&types[id].kind, value) {
-        (Kind::Union(branches), _) => default(types, *branches.first().ok_or(MISFIT)?, value)?,
+        (Kind::Union(branches), _) => default(types, *branches.first().ok_or(INVALID_DEFAULT)?, value)?,
         (_, Json::Null | Json::Bool(_)) | (Kind::Double, Json::Double(_)) | (Kind::String | Kind::Enum(_), Json::String(_)) => {
             Some(value.clone())
         }
@@ -66,10 +66,10 @@ pub(super) fn default(types: &Types, id: Id, value: &Json<'static>) -> Result<Op
         (Kind::Array(inner), Json::Array(items)) => {
             Some(Json::Array(items.iter().map(|item| part(*inner, item)).collect::<Result<_, _>>()?))
         }
-        (_, Json::Array(items)) if !items.is_empty() => return Err(MISFIT),
+        (_, Json::Array(items)) if !items.is_empty() => return Err(INVALID_DEFAULT),
         (Kind::Map(inner), Json::Object(members)) => Some(sorted_object(members, &|_, member| part(*inner, member))?),
         (Kind::Record(record), Json::Object(members)) => {
-            Some(sorted_object(members, &|key, member| part(record.fields.get(key).ok_or(MISFIT)?.id, member))?)
+            Some(sorted_object(members, &|key, member| part(record.fields.get(key).ok_or(INVALID_DEFAULT)?.id, member))?)
         }
         (_, Json::Array(_) | Json::Object(_)) => Some(sorted(value)?),
         _ => None,

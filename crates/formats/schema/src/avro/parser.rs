@@ -11,9 +11,9 @@ use ottla_wire::internal::java::number::parse_double;
 use super::defaults::DefaultCheck;
 use super::logical::{Logical, Underlying};
 use super::names;
-use super::syntax::{self, Json, has_big_integer, kept};
+use super::syntax::{self, Json, has_big_integer, to_stored};
 use super::text::{described, quoted};
-use super::types::{Enum, Field, Id, Kind, Name, Named, Node, Properties, Record, Types};
+use super::types::{Enum, Field, Id, Kind, FullName, Named, Node, Properties, Record, Types};
 use crate::limits::{DEPTH, TOTAL_BYTES};
 use crate::model::{Dependency, SchemaError, Strictness};
 
@@ -212,9 +212,9 @@ impl Parser {
         Ok(Named { name, doc: optional_text(json, "doc"), aliases: full_aliases })
     }
 
-    fn name(&mut self, written: &str, namespace: Option<&str>) -> Result<Name, SchemaError> {
+    fn name(&mut self, written: &str, namespace: Option<&str>) -> Result<FullName, SchemaError> {
         let (namespace, simple) = written.rsplit_once('.').map_or((namespace, written), |(own, simple)| (Some(own), simple));
-        self.joined(namespace.filter(|namespace| !namespace.is_empty()), simple).map(Name)
+        self.joined(namespace.filter(|namespace| !namespace.is_empty()), simple).map(FullName)
     }
 
     fn joined(&mut self, namespace: Option<&str>, simple: &str) -> Result<String, SchemaError> {
@@ -264,7 +264,7 @@ impl Parser {
                 Some(number) => Some(Json::Double(number)),
                 None => return invalid(format!("the default {} is not a number", quoted(text))),
             },
-            (Some(default), _) => Some(kept(default, DEPTH).ok_or_else(|| too_deep("the default nests"))?),
+            (Some(default), _) => Some(to_stored(default, DEPTH).ok_or_else(|| too_deep("the default nests"))?),
         };
         let properties = properties(json, &|key| FIELD_KEYS.contains(&key))?;
         let field = Field { id, doc: optional_text(json, "doc"), default, order, aliases: aliases(json)?, properties };
@@ -363,7 +363,7 @@ fn properties(json: &Json<'_>, is_reserved: &dyn Fn(&str) -> bool) -> Result<Pro
     let Json::Object(members) = json else { return Ok(Vec::new()) };
     let mut properties = Vec::new();
     for (key, value) in members.iter().filter(|(key, _)| !is_reserved(key)) {
-        properties.push((key.to_string(), kept(value, DEPTH).ok_or_else(|| too_deep(&format!("the property {} nests", quoted(key))))?));
+        properties.push((key.to_string(), to_stored(value, DEPTH).ok_or_else(|| too_deep(&format!("the property {} nests", quoted(key))))?));
     }
     Ok(properties)
 }

@@ -30,7 +30,7 @@ pub(super) struct Prepared {
 pub(super) struct PreparedUnion {
     pub(super) positions: HashMap<String, usize>,
     /// Whether more than one branch is written as a number or a string.
-    pub(super) has_rival_scalars: bool,
+    pub(super) has_ambiguous_scalars: bool,
     pub(super) has_record: bool,
     /// For each branch that is a record, whether plain JSON must name it.
     pub(super) needs_name: Vec<OnceLock<bool>>,
@@ -72,7 +72,7 @@ fn prepare(types: &Types, node: &Node) -> Prepared {
             prepared.texts = nodes().map(|node| ready("{", node.full_name(), ":")).collect();
             prepared.union = Some(Box::new(PreparedUnion {
                 positions: nodes().map(|node| node.full_name().to_owned()).zip(0..).collect(),
-                has_rival_scalars: nodes().filter(is_rival).count() > 1,
+                has_ambiguous_scalars: nodes().filter(is_rival).count() > 1,
                 has_record: nodes().any(|node| matches!(node.kind, Kind::Record(_))),
                 needs_name: nodes().map(|_| OnceLock::new()).collect(),
             }));

@@ -82,7 +82,7 @@ impl<'a> Printer<'a> {
                     text::string(&mut self.out, name);
                     self.key("type");
                     self.any_type(field.id, node.named.as_ref().and_then(|named| named.name.namespace()), depth)?;
-                    self.field_attributes(field).map_err(|reason| not_normal(&format!("{}.{name}", node.simple_name()), reason))?;
+                    self.field_attributes(field).map_err(|reason| normalize_error(&format!("{}.{name}", node.simple_name()), reason))?;
                     self.out.extend_from_slice(b"},");
                 }
                 text::close(&mut self.out, b']');
@@ -94,7 +94,7 @@ impl<'a> Printer<'a> {
             Kind::Fixed(size) => text::formatted(&mut self.out, format_args!(",\"size\":{size}")),
             _ => {}
         }
-        self.properties(&node.properties, normalize::leading_keys(node)).map_err(|reason| not_normal(node.simple_name(), reason))?;
+        self.properties(&node.properties, normalize::leading_keys(node)).map_err(|reason| normalize_error(node.simple_name(), reason))?;
         match &node.named {
             Some(named) if self.style == Style::Sorted => self.aliases(named.listed_aliases().collect()),
             Some(named) => self.aliases(named.aliases.iter().map(|alias| alias.within(named.name.namespace()).to_owned()).collect()),
@@ -172,6 +172,6 @@ impl<'a> Printer<'a> {
     }
 }
 
-fn not_normal(place: &str, reason: &str) -> SchemaError {
+fn normalize_error(place: &str, reason: &str) -> SchemaError {
     SchemaError::Invalid(format!("{}: the schema cannot be normalized, because {reason}", quoted(place)))
 }

@@ -5,8 +5,8 @@
 
 use std::collections::HashMap;
 
-use super::findings::{self, Findings, Mismatch, Outcome, Place, Step};
-use super::matching::{self, BranchIndex, answers_to, is_promotion};
+use super::findings::{self, Findings, Mismatch, Outcome, PathId, Step};
+use super::matching::{self, BranchIndex, names_match, is_promotion};
 use super::types::{Field, Id, Kind, Record, Types};
 use crate::limits::{AVRO_DEPTH, AVRO_STEPS};
 use crate::model::{Incompatibility, SchemaError};
@@ -20,21 +20,21 @@ pub(super) fn incompatibilities(reader: &Types, writer: &Types) -> Result<Vec<In
     for (is_exhaustive, steps_left) in [(true, EXHAUSTIVE_STEPS), (false, AVRO_STEPS)] {
         let (outcomes, branch_indexes, findings) = Default::default();
         let mut comparison = Comparison { reader, writer, is_exhaustive, steps_left, depth: 0, outcomes, branch_indexes, findings };
-        match comparison.pair(reader.root, writer.root, Place::ROOT) {
+        match comparison.pair(reader.root, writer.root, PathId::ROOT) {
             Ok(outcome) => return Ok(comparison.findings.report(outcome, reader, writer)),
-            Err(Stop::Ambiguous(place, record)) => {
+            Err(Abort::Ambiguous(place, record)) => {
                 return Ok(vec![findings::ambiguous(&comparison.findings, place, record, reader, writer)?]);
             }
-            Err(Stop::TooLarge) => {}
+            Err(Abort::TooLarge) => {}
         }
     }
     Err(SchemaError::TooLarge(format!("comparing the schemas exceeds the limit of {AVRO_STEPS} steps or {AVRO_DEPTH} levels")))
 }
 
-enum Stop {
+enum Abort {
     TooLarge,
     /// The field at this place matches several fields of this record of the writer.
-    Ambiguous(Place, Id),
+    Ambiguous(PathId, Id),
 }
 
 struct Comparison<'a> {
@@ -49,18 +49,18 @@ struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    fn spend(&mut self, steps: usize) -> Result<(), Stop> {
-        self.steps_left = self.steps_left.checked_sub(steps).ok_or(Stop::TooLarge)?;
+    fn spend(&mut self, steps: usize) -> Result<(), Abort> {
+        self.steps_left = self.steps_left.checked_sub(steps).ok_or(Abort::TooLarge)?;
         Ok(())
     }
 
-    fn pair(&mut self, reader: Id, writer: Id, place: Place) -> Result<Outcome, Stop> {
+    fn pair(&mut self, reader: Id, writer: Id, place: PathId) -> Result<Outcome, Abort> {
         self.spend(1)?;
         if let Some(&outcome) = self.outcomes.get(&(reader, writer)) {
             return Ok(outcome);
         }
         if self.depth >= AVRO_DEPTH {
-            return Err(Stop::TooLarge);
+            return Err(Abort::TooLarge);
         }
         self.outcomes.insert((reader, writer), None);
         self.depth += 1;
@@ -77,13 +77,13 @@ impl<'a> Comparison<'a> {
         Ok(outcome)
     }
 
-    fn below(&mut self, reader: Id, writer: Id, place: Place, step: Step<'a>) -> Result<Outcome, Stop> {
+    fn below(&mut self, reader: Id, writer: Id, place: PathId, step: Step<'a>) -> Result<Outcome, Abort> {
         let place = self.findings.step(place, step);
         self.pair(reader, writer, place)
     }
 
     /// The reader must read every branch of the writer's union.
-    fn each_branch(&mut self, reader: Id, branches: &[Id], place: Place) -> Result<Outcome, Stop> {
+    fn each_branch(&mut self, reader: Id, branches: &[Id], place: PathId) -> Result<Outcome, Abort> {
         let mut outcome = None;
         for (position, &branch) in branches.iter().enumerate() {
             let place = self.findings.step(place, Step::Branch(position));
@@ -99,7 +99,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// One branch of the reader's union must read the writer's type.
-    fn any_branch(&mut self, reader: Id, branches: &'a [Id], writer: Id, place: Place) -> Result<Outcome, Stop> {
+    fn any_branch(&mut self, reader: Id, branches: &'a [Id], writer: Id, place: PathId) -> Result<Outcome, Abort> {
         let mut cause = None;
         for position in self.candidates(reader, branches, writer) {
             let branch = branches[position];
@@ -108,7 +108,7 @@ impl<'a> Comparison<'a> {
                 return Ok(None);
             }
             let (ours, theirs) = (&self.reader[branch], &self.writer[writer]);
-            if ours.kind.name() == theirs.kind.name() && answers_to(ours, theirs) {
+            if ours.kind.name() == theirs.kind.name() && names_match(ours, theirs) {
                 cause = cause.or(outcome);
             }
         }
@@ -125,11 +125,11 @@ impl<'a> Comparison<'a> {
         positions
     }
 
-    fn names(&mut self, reader: Id, writer: Id, place: Place) -> Outcome {
-        if answers_to(&self.reader[reader], &self.writer[writer]) { None } else { self.findings.add(Mismatch::Name, reader, writer, place) }
+    fn names(&mut self, reader: Id, writer: Id, place: PathId) -> Outcome {
+        if names_match(&self.reader[reader], &self.writer[writer]) { None } else { self.findings.add(Mismatch::Name, reader, writer, place) }
     }
 
-    fn records(&mut self, (reader, ours): (Id, &'a Record), (writer, theirs): (Id, &Record), place: Place) -> Result<Outcome, Stop> {
+    fn records(&mut self, (reader, ours): (Id, &'a Record), (writer, theirs): (Id, &Record), place: PathId) -> Result<Outcome, Abort> {
         let mut outcome = self.names(reader, writer, place);
         for (position, (name, field)) in ours.fields.iter().enumerate() {
             let place = self.findings.step(place, Step::Field(position, name, field.id));
@@ -144,14 +144,14 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns the type of the writer's field that has the name or an alias of the reader's.
-    fn source(&mut self, name: &str, field: &Field, (writer, theirs): (Id, &Record), place: Place) -> Result<Option<Id>, Stop> {
+    fn source(&mut self, name: &str, field: &Field, (writer, theirs): (Id, &Record), place: PathId) -> Result<Option<Id>, Abort> {
         self.spend(1 + field.aliases.len())?;
         let mut sources = matching::sources(name, field, theirs);
         let first = sources.next().map(|position| theirs.fields[position].id);
-        if sources.next().is_some() { Err(Stop::Ambiguous(place, writer)) } else { Ok(first) }
+        if sources.next().is_some() { Err(Abort::Ambiguous(place, writer)) } else { Ok(first) }
     }
 
-    fn missing(&mut self, reader: Id, name: &'a str, field: &Field, writer: Id, place: Place) -> Outcome {
+    fn missing(&mut self, reader: Id, name: &'a str, field: &Field, writer: Id, place: PathId) -> Outcome {
         if !matches!(&self.reader[field.id].kind, Kind::Enum(enumeration) if enumeration.default.is_some()) {
             return self.findings.add(Mismatch::Default(name), reader, writer, place);
         }
@@ -160,7 +160,7 @@ impl<'a> Comparison<'a> {
         *self.outcomes.entry((field.id, writer)).or_insert_with(|| self.findings.add(Mismatch::EnumField, field.id, writer, place))
     }
 
-    fn leaves(&mut self, reader: Id, writer: Id, place: Place) -> Result<Outcome, Stop> {
+    fn leaves(&mut self, reader: Id, writer: Id, place: PathId) -> Result<Outcome, Abort> {
         let mismatch = match (&self.reader[reader].kind, &self.writer[writer].kind) {
             (Kind::Fixed(ours), Kind::Fixed(theirs)) => (ours != theirs).then_some(Mismatch::Size(*ours, *theirs)),
             (Kind::Enum(ours), Kind::Enum(theirs)) => {

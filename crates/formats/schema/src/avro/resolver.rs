@@ -20,7 +20,7 @@ use crate::model::CodecError;
 
 /// How to handle a field that only the writer has.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Surplus {
+pub enum ExtraFields {
     Drop,
     Refuse,
 }
@@ -28,14 +28,14 @@ pub enum Surplus {
 pub struct Resolver {
     writer: Arc<Types>,
     reader: Arc<Types>,
-    surplus: Surplus,
+    surplus: ExtraFields,
     /// Indexed by type id.
     written_units: Vec<Option<Unit>>,
     read_units: Vec<Option<Unit>>,
 }
 
 impl Resolver {
-    pub fn new(writer: &Arc<Types>, reader: &Arc<Types>, surplus: Surplus) -> Resolver {
+    pub fn new(writer: &Arc<Types>, reader: &Arc<Types>, surplus: ExtraFields) -> Resolver {
         let [written_units, read_units] = [writer, reader].map(|types| types.nodes.iter().map(Unit::of).collect::<Vec<_>>());
         Resolver { writer: Arc::clone(writer), reader: Arc::clone(reader), surplus, written_units, read_units }
     }
@@ -46,9 +46,9 @@ impl Resolver {
 
     /// Appends the resolved value to `out`. Top-level `bytes` are length-prefixed on both sides.
     pub fn resolve(&self, value: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
-        let mut pass = Pass { resolver: self, input: Input::new(value, avro_values(value.len())), out };
+        let mut pass = RecordRewriter { resolver: self, input: Input::new(value, avro_values(value.len())), out };
         let result = pass.value(self.writer.root, self.reader.root, 0).and_then(|()| pass.input.finish());
-        result.map_err(|fault| if fault.has_place() { fault.placed(&self.writer) } else { CodecError(fault.to_string()) })
+        result.map_err(|fault| if fault.has_path() { fault.with_path(&self.writer) } else { CodecError(fault.to_string()) })
     }
 
     /// As [`resolve`](Self::resolve), for a whole record, which may be [bare](Types::is_bare).
@@ -68,7 +68,7 @@ impl Resolver {
     }
 
     /// Returns whether the schemas differ only in docs, defaults and the like, not in encoding.
-    pub fn changes_nothing(&self) -> bool {
+    pub fn is_identity(&self) -> bool {
         let is_alike = |(ours, theirs): (&Node, &Node)| match (&ours.kind, &theirs.kind) {
             _ if ours.full_name() != theirs.full_name() => false,
             (Kind::Record(a), Kind::Record(b)) => {
@@ -87,7 +87,7 @@ impl Resolver {
     fn check(&self, written: Id, read: Id) -> Result<(), Fault> {
         let (theirs, ours) = (&self.writer[written], &self.reader[read]);
         Err(Fault::new(match (self.written_units[written], self.read_units[read]) {
-            _ if matching::closeness(ours, theirs).is_none() => format!("{} cannot be read as {}", theirs.full_name(), ours.full_name()),
+            _ if matching::match_quality(ours, theirs).is_none() => format!("{} cannot be read as {}", theirs.full_name(), ours.full_name()),
             (Some(Unit::Scale(a)), Some(Unit::Scale(b))) if a != b => {
                 format!("a decimal with the scale {a} cannot be read with the scale {b}")
             }
@@ -119,13 +119,13 @@ impl Unit {
     }
 }
 
-struct Pass<'a> {
+struct RecordRewriter<'a> {
     resolver: &'a Resolver,
     input: Input<'a>,
     out: &'a mut Vec<u8>,
 }
 
-struct Part {
+struct ReaderField {
     /// The position of the writer's field, or [`NO_SOURCE`].
     source: usize,
     position: usize,
@@ -135,7 +135,7 @@ struct Part {
 
 const NO_SOURCE: usize = usize::MAX;
 
-impl Pass<'_> {
+impl RecordRewriter<'_> {
     fn value(&mut self, written: Id, read: Id, depth: usize) -> Result<(), Fault> {
         if depth >= AVRO_DEPTH {
             return Err(Fault::too_deep());
@@ -244,8 +244,8 @@ impl Pass<'_> {
 
     fn surplus(&mut self, written: Id, depth: usize) -> Result<(), Fault> {
         match self.resolver.surplus {
-            Surplus::Drop => skip(&self.resolver.writer, written, depth, &mut self.input),
-            Surplus::Refuse => Err(Fault::new("the schema has no such field, so its value would be lost")),
+            ExtraFields::Drop => skip(&self.resolver.writer, written, depth, &mut self.input),
+            ExtraFields::Refuse => Err(Fault::new("the schema has no such field, so its value would be lost")),
         }
     }
 
@@ -258,7 +258,7 @@ impl Pass<'_> {
     }
 
     /// Puts the fields from `start` on into the reader's order.
-    fn reorder(&mut self, start: usize, mut parts: Vec<Part>) {
+    fn reorder(&mut self, start: usize, mut parts: Vec<ReaderField>) {
         if !parts.is_sorted_by_key(|part| part.position) {
             let end = self.out.len();
             parts.sort_unstable_by_key(|part| part.position);
@@ -269,7 +269,7 @@ impl Pass<'_> {
 }
 
 /// Returns the reader's fields in the order of their sources.
-fn parts(theirs: &Record, ours: &Record) -> Result<Vec<Part>, Fault> {
+fn parts(theirs: &Record, ours: &Record) -> Result<Vec<ReaderField>, Fault> {
     let mut parts = Vec::with_capacity(ours.fields.len());
     // Most fields keep their order, so trying the next one saves the search.
     let mut next = 0;
@@ -283,7 +283,7 @@ fn parts(theirs: &Record, ours: &Record) -> Result<Vec<Part>, Fault> {
         if source != NO_SOURCE {
             next = source + 1;
         }
-        parts.push(Part { source, position, span: 0..0 });
+        parts.push(ReaderField { source, position, span: 0..0 });
     }
     parts.sort_unstable_by_key(|part| (part.source, part.position));
     Ok(parts)

@@ -29,17 +29,17 @@ pub(super) fn has_big_integer(json: &Json<'_>) -> bool {
 }
 
 /// Converts a value to the form stored in a schema. Returns `None` if it exceeds `depth`.
-pub(super) fn kept(json: &Json<'_>, depth: usize) -> Option<Json<'static>> {
+pub(super) fn to_stored(json: &Json<'_>, depth: usize) -> Option<Json<'static>> {
     Some(match json {
         Json::Number(text) if !ottla_java::json::is_integer(text) => Json::Double(text.parse().ok()?),
         Json::Number(text) if text == "-0" => Json::Number("0".into()),
         Json::Array(items) => {
             let depth = depth.checked_sub(1)?;
-            Json::Array(items.iter().map(|item| kept(item, depth)).collect::<Option<_>>()?)
+            Json::Array(items.iter().map(|item| to_stored(item, depth)).collect::<Option<_>>()?)
         }
         Json::Object(members) => {
             let depth = depth.checked_sub(1)?;
-            Json::Object(members.iter().map(|(key, value)| Some((key.to_string().into(), kept(value, depth)?))).collect::<Option<_>>()?)
+            Json::Object(members.iter().map(|(key, value)| Some((key.to_string().into(), to_stored(value, depth)?))).collect::<Option<_>>()?)
         }
         _ => json.clone().into_owned(),
     })

@@ -8,31 +8,31 @@ use super::AvroSchema;
 use super::syntax::{self, Json};
 use super::types::{Field, Id, Kind, Properties};
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, Found, PROPERTY, concrete, listed, replace};
+use crate::tags::{Edit, Entity, TagCollector, PROPERTY, concrete, listed, replace};
 
 /// A work list item. The search is iterative, because references can nest types very deeply.
-enum Next<'a> {
+enum WorkItem<'a> {
     Type(Id),
     Field { record: &'a str, name: &'a str, field: &'a Field },
 }
 
 /// Finds the schema's tags, including those of referenced records.
-pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaError> {
+pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Result<(), SchemaError> {
     let types = &*concrete::<AvroSchema>(schema)?.types;
-    let (mut pending, mut visited) = (vec![Next::Type(types.root)], HashSet::new());
+    let (mut pending, mut visited) = (vec![WorkItem::Type(types.root)], HashSet::new());
     while let Some(next) = pending.pop() {
         match next {
-            Next::Field { record, name, field } => {
-                found.add(Entity::Field, || format!("{record}.{name}"), among(&field.properties))?;
-                pending.push(Next::Type(field.id));
+            WorkItem::Field { record, name, field } => {
+                found.add(Entity::Field, || format!("{record}.{name}"), tags_in(&field.properties))?;
+                pending.push(WorkItem::Type(field.id));
             }
-            Next::Type(id) => match &types[id].kind {
-                Kind::Array(inner) | Kind::Map(inner) => pending.push(Next::Type(*inner)),
-                Kind::Union(branches) => pending.extend(branches.iter().rev().copied().map(Next::Type)),
+            WorkItem::Type(id) => match &types[id].kind {
+                Kind::Array(inner) | Kind::Map(inner) => pending.push(WorkItem::Type(*inner)),
+                Kind::Union(branches) => pending.extend(branches.iter().rev().copied().map(WorkItem::Type)),
                 Kind::Record(definition) if visited.insert(id) => {
                     let record = types[id].full_name();
-                    found.add(Entity::Record, || record.to_owned(), among(&types[id].properties))?;
-                    pending.extend(definition.fields.iter().rev().map(|(name, field)| Next::Field { record, name, field }));
+                    found.add(Entity::Record, || record.to_owned(), tags_in(&types[id].properties))?;
+                    pending.extend(definition.fields.iter().rev().map(|(name, field)| WorkItem::Field { record, name, field }));
                 }
                 _ => {}
             },
@@ -41,7 +41,7 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaE
     Ok(())
 }
 
-pub(super) fn among(properties: &Properties) -> IndexSet<String> {
+pub(super) fn tags_in(properties: &Properties) -> IndexSet<String> {
     listed(properties.iter().find(|(name, _)| name == PROPERTY).map(|(_, value)| value)).unwrap_or_default()
 }
 

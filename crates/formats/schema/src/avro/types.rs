@@ -130,9 +130,9 @@ impl Kind {
 
 #[derive(Debug)]
 pub struct Named {
-    pub(super) name: Name,
+    pub(super) name: FullName,
     pub doc: Option<String>,
-    pub(super) aliases: IndexSet<Name>,
+    pub(super) aliases: IndexSet<FullName>,
 }
 
 impl Named {
@@ -143,21 +143,21 @@ impl Named {
         self.aliases.iter().map(move |alias| if alias.namespace().is_some() { alias.0.clone() } else { format!("{dot}{}", alias.0) })
     }
 
-    pub(super) fn has_alias(&self, name: &Name) -> bool {
+    pub(super) fn has_alias(&self, name: &FullName) -> bool {
         self.aliases.contains(name) && (name.namespace().is_some() || self.name.namespace().is_none())
     }
 }
 
-pub fn simple(name: &str) -> &str {
+pub fn strip_namespace(name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(_, simple)| simple)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Name(pub(super) String);
+pub(super) struct FullName(pub(super) String);
 
-impl Name {
+impl FullName {
     pub(super) fn simple(&self) -> &str {
-        simple(&self.0)
+        strip_namespace(&self.0)
     }
 
     pub(super) fn namespace(&self) -> Option<&str> {

@@ -16,7 +16,7 @@ use super::scalar::{self, Notation};
 use super::syntax::Json;
 use super::types::{Id, Kind, Record, Types};
 
-pub(super) fn choose(types: &Types, branches: &[Id], json: &Json<'_>, notation: Notation) -> Option<usize> {
+pub(super) fn choose_branch(types: &Types, branches: &[Id], json: &Json<'_>, notation: Notation) -> Option<usize> {
     let mut nodes = branches.iter().map(|&branch| &types[branch]);
     match json {
         Json::Array(_) => nodes.position(|node| matches!(node.kind, Kind::Array(_))),

@@ -9,14 +9,14 @@ use crate::fault::Fault;
 use crate::limits::AVRO_DEPTH;
 
 /// The base value budget per record. Lower than a consumer's, as a broker serves many producers.
-const FREE_VALUES: usize = 1 << 16;
+const BASE_VALUES: usize = 1 << 16;
 const VALUES_PER_BYTE: usize = 64;
 
 pub(super) fn validate(types: &Types, bytes: &[u8]) -> Result<(), Fault> {
     if types.is_bare() {
         return Ok(());
     }
-    let input = Input::new(bytes, bytes.len().saturating_mul(VALUES_PER_BYTE).saturating_add(FREE_VALUES));
+    let input = Input::new(bytes, bytes.len().saturating_mul(VALUES_PER_BYTE).saturating_add(BASE_VALUES));
     let mut walk = Walk { types, input, checks_strings: true };
     walk.value(types.root, 0)?;
     walk.input.finish()
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_its_place() {
+    fn an_error_reports_its_field_path() {
         let strings = codec("{'type':'array','items':'string'}");
         assert_eq!(validate(&*strings, b"\x04\x02a\x04\xc3\xa9\0"), Ok(()));
         assert_eq!(validate(&*strings, b"\x04\x02a\x02\xff\0").unwrap_err(), "R.v[1]: the string is not UTF-8 at its byte 0");

@@ -12,9 +12,9 @@ use crate::compatibility::Policy;
 use crate::model::{Schema, SchemaError, SchemaType};
 use crate::{avro, json, protobuf};
 
-const REPORTED: usize = 1_000;
+const MAX_HAZARDS: usize = 1_000;
 /// The maximum number of types, fields and keywords that one search visits.
-const STEPS: usize = 2_000_000;
+const MAX_STEPS: usize = 2_000_000;
 
 /// A schema change or flaw that can make readers misread or reject records.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,14 +76,14 @@ pub(crate) struct Report {
 impl Report {
     pub(crate) fn spend(&mut self, steps: usize) -> Result<(), SchemaError> {
         self.steps = self.steps.saturating_add(steps);
-        if self.steps > STEPS {
-            return Err(SchemaError::TooLarge(format!("the search takes more than the limit of {STEPS} steps")));
+        if self.steps > MAX_STEPS {
+            return Err(SchemaError::TooLarge(format!("the search takes more than the limit of {MAX_STEPS} steps")));
         }
         Ok(())
     }
 
     pub(crate) fn add(&mut self, kind: &'static str, field: &str, reason: String) {
-        if self.found.len() < REPORTED {
+        if self.found.len() < MAX_HAZARDS {
             self.found.push(Hazard { kind, field: field.to_owned(), reason });
         }
     }

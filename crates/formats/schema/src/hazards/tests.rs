@@ -35,7 +35,7 @@ fn found(old: &dyn Schema, new: &dyn Schema) -> String {
 }
 
 #[test]
-fn an_avro_value_that_changes_its_meaning_is_found_wherever_it_stands() {
+fn avro_semantic_changes_are_found_at_any_nesting() {
     let decimal = |precision: u8, scale: u8| json!({"type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale});
     let logical = |of: &str, name: &str| json!({"type": of, "logicalType": name});
     let debezium = |name: &str| json!({"type": "long", "connect.name": format!("io.debezium.time.{name}")});
@@ -95,7 +95,7 @@ fn an_avro_field_that_is_renamed_and_moved_is_found() {
 }
 
 #[test]
-fn an_avro_field_of_another_meaning_is_not_taken_for_one_that_has_moved() {
+fn an_unrelated_avro_field_is_not_reported_as_moved() {
     let array = |of: &str| json!({"type": "array", "items": of});
     let millis = json!({"type": "long", "logicalType": "timestamp-millis"});
     for (gone, added, expected) in [
@@ -111,7 +111,7 @@ fn an_avro_field_of_another_meaning_is_not_taken_for_one_that_has_moved() {
 }
 
 #[test]
-fn an_older_reader_may_meet_newer_symbols() {
+fn new_enum_symbols_are_safe_for_an_older_reader() {
     let suits =
         |symbols: &[&str]| record(json!([{"name": "a", "type": {"type": "enum", "name": "E", "symbols": symbols, "default": "A"}}]));
     assert_eq!(between(&*suits(&["A"]), &*suits(&["A", "B"]), Direction::Forward, Policy::Strict).unwrap(), []);
@@ -140,7 +140,7 @@ fn a_protobuf_number_that_changes_its_meaning_is_found() {
 }
 
 #[test]
-fn a_protobuf_field_that_is_not_set_must_mean_the_same() {
+fn a_changed_meaning_of_an_unset_protobuf_field_is_found() {
     let (proto2, edition) = ("syntax = 'proto2';", "edition = '2023';");
     for (head, old, new, expected) in [
         (proto2, "optional int32 a = 1 [default = 1];", "optional int32 a = 1 [default = 2];", "DEFAULT_CHANGED M.a"),
@@ -159,7 +159,7 @@ fn a_protobuf_field_that_is_not_set_must_mean_the_same() {
 }
 
 #[test]
-fn a_protobuf_group_is_not_a_message_with_a_length() {
+fn a_protobuf_group_differs_from_a_length_prefixed_message() {
     let (group, message) = ("optional group G = 1 {}", "optional N g = 1;");
     // A registry's text for the descriptor of an edition has features, and names no edition.
     let delimited = "optional N g = 1 [features.message_encoding = DELIMITED];";
@@ -286,7 +286,7 @@ fn a_stricter_json_schema_is_found_where_the_registry_does_not_look() {
 }
 
 #[test]
-fn a_branch_may_demand_what_the_whole_schema_has_demanded() {
+fn moving_a_constraint_into_a_branch_is_safe() {
     let schema = |kind: &str, always: &[&str], then: &[&str]| {
         json_schema(&json!({"required": always, "if": {"properties": {"kind": {"const": kind}}}, "then": {"required": then}}))
     };
@@ -351,7 +351,7 @@ fn any_json_schema() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn a_json_schema_is_no_hazard_to_itself_and_any_search_ends(one in any_json_schema(), other in any_json_schema()) {
+    fn an_unchanged_json_schema_has_no_hazards_and_searches_terminate(one in any_json_schema(), other in any_json_schema()) {
         let (schema, other) = (json_schema(&one), json_schema(&other));
         prop_assert_eq!(between(&*schema, &*schema, Direction::Backward, Policy::Strict), Ok(Vec::new()), "{}", one);
         prop_assert!(between(&*schema, &*other, Direction::Backward, Policy::Strict).is_ok());

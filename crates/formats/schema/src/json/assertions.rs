@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use super::graph::Rules;
-use super::report::{Change, Harm, Step};
+use super::report::{Change, Breakage, Step};
 
 /// A bound with its changes: added, removed, increased and decreased.
 macro_rules! bound {
@@ -12,10 +12,10 @@ macro_rules! bound {
         (
             $keyword,
             [
-                Change(concat!($kind, "_ADDED"), Harm::KeywordAdded),
-                Change(concat!($kind, "_REMOVED"), Harm::None),
-                Change(concat!($kind, "_INCREASED"), Harm::$increased),
-                Change(concat!($kind, "_DECREASED"), Harm::$decreased),
+                Change(concat!($kind, "_ADDED"), Breakage::KeywordAdded),
+                Change(concat!($kind, "_REMOVED"), Breakage::None),
+                Change(concat!($kind, "_INCREASED"), Breakage::$increased),
+                Change(concat!($kind, "_DECREASED"), Breakage::$decreased),
             ],
         )
     };
@@ -50,22 +50,22 @@ pub(super) fn changes(old: &Rules, new: &Rules) -> Vec<(Step<'static>, Change)> 
         Some((Step::Keyword(keyword), *change))
     };
     let pattern = match (old.pattern, new.pattern) {
-        (None, Some(_)) => Some(Change("PATTERN_ADDED", Harm::KeywordAdded)),
-        (Some(_), None) => Some(Change("PATTERN_REMOVED", Harm::None)),
-        (old, new) => (old != new).then_some(Change("PATTERN_CHANGED", Harm::ValueChanged)),
+        (None, Some(_)) => Some(Change("PATTERN_ADDED", Breakage::KeywordAdded)),
+        (Some(_), None) => Some(Change("PATTERN_REMOVED", Breakage::None)),
+        (old, new) => (old != new).then_some(Change("PATTERN_CHANGED", Breakage::ValueChanged)),
     };
     let multiple_of = match (&old.multiple_of, &new.multiple_of) {
         (None, None) => None,
-        (None, Some(_)) => Some(Change("MULTIPLE_OF_ADDED", Harm::KeywordAdded)),
-        (Some(_), None) => Some(Change("MULTIPLE_OF_REMOVED", Harm::None)),
+        (None, Some(_)) => Some(Change("MULTIPLE_OF_ADDED", Breakage::KeywordAdded)),
+        (Some(_), None) => Some(Change("MULTIPLE_OF_REMOVED", Breakage::None)),
         (Some(old), Some(new)) if old.has_value_of(new) => None,
-        (Some(old), Some(new)) if new.is_multiple_of(old) => Some(Change("MULTIPLE_OF_EXPANDED", Harm::Raised)),
-        (Some(old), Some(new)) if old.is_multiple_of(new) => Some(Change("MULTIPLE_OF_REDUCED", Harm::None)),
-        _ => Some(Change("MULTIPLE_OF_CHANGED", Harm::ValueChanged)),
+        (Some(old), Some(new)) if new.is_multiple_of(old) => Some(Change("MULTIPLE_OF_EXPANDED", Breakage::Raised)),
+        (Some(old), Some(new)) if old.is_multiple_of(new) => Some(Change("MULTIPLE_OF_REDUCED", Breakage::None)),
+        _ => Some(Change("MULTIPLE_OF_CHANGED", Breakage::ValueChanged)),
     };
-    let flag = |old: bool, new: bool, set, cleared| (old != new).then_some(if new { set } else { Change(cleared, Harm::None) });
-    let integer = flag(old.is_integer, new.is_integer, Change("TYPE_NARROWED", Harm::TypeChanged), "TYPE_EXTENDED");
-    let unique = flag(old.has_unique_items, new.has_unique_items, Change("UNIQUE_ITEMS_ADDED", Harm::KeywordAdded), "UNIQUE_ITEMS_REMOVED");
+    let flag = |old: bool, new: bool, set, cleared| (old != new).then_some(if new { set } else { Change(cleared, Breakage::None) });
+    let integer = flag(old.is_integer, new.is_integer, Change("TYPE_NARROWED", Breakage::TypeChanged), "TYPE_EXTENDED");
+    let unique = flag(old.has_unique_items, new.has_unique_items, Change("UNIQUE_ITEMS_ADDED", Breakage::KeywordAdded), "UNIQUE_ITEMS_REMOVED");
     let others = [
         (Step::Keyword("pattern"), pattern),
         (Step::Keyword("multipleOf"), multiple_of),
@@ -84,20 +84,20 @@ fn inclusion(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Ordering> {
 pub(super) fn enum_change(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Change> {
     match inclusion(old, new) {
         Some(Ordering::Equal) => None,
-        Some(Ordering::Greater) => Some(Change("ENUM_ARRAY_EXTENDED", Harm::None)),
-        Some(Ordering::Less) => Some(Change("ENUM_ARRAY_NARROWED", Harm::Fewer)),
-        None => Some(Change("ENUM_ARRAY_CHANGED", Harm::TypeChanged)),
+        Some(Ordering::Greater) => Some(Change("ENUM_ARRAY_EXTENDED", Breakage::None)),
+        Some(Ordering::Less) => Some(Change("ENUM_ARRAY_NARROWED", Breakage::Fewer)),
+        None => Some(Change("ENUM_ARRAY_CHANGED", Breakage::TypeChanged)),
     }
 }
 
 /// Compares the sets of other properties that one property requires.
 pub(super) fn dependency_change(old: Option<&BTreeSet<u64>>, new: Option<&BTreeSet<u64>>) -> Option<Change> {
-    let Some(old) = old else { return Some(Change("DEPENDENCY_ARRAY_ADDED", Harm::KeywordAdded)) };
-    let Some(new) = new else { return Some(Change("DEPENDENCY_ARRAY_REMOVED", Harm::None)) };
+    let Some(old) = old else { return Some(Change("DEPENDENCY_ARRAY_ADDED", Breakage::KeywordAdded)) };
+    let Some(new) = new else { return Some(Change("DEPENDENCY_ARRAY_REMOVED", Breakage::None)) };
     match inclusion(old, new) {
         Some(Ordering::Equal) => None,
-        Some(Ordering::Greater) => Some(Change("DEPENDENCY_ARRAY_EXTENDED", Harm::More)),
-        Some(Ordering::Less) => Some(Change("DEPENDENCY_ARRAY_NARROWED", Harm::None)),
-        None => Some(Change("DEPENDENCY_ARRAY_CHANGED", Harm::ValueChanged)),
+        Some(Ordering::Greater) => Some(Change("DEPENDENCY_ARRAY_EXTENDED", Breakage::More)),
+        Some(Ordering::Less) => Some(Change("DEPENDENCY_ARRAY_NARROWED", Breakage::None)),
+        None => Some(Change("DEPENDENCY_ARRAY_CHANGED", Breakage::ValueChanged)),
     }
 }

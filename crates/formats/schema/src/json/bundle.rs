@@ -12,10 +12,10 @@ use serde_json::{Map, Value};
 
 use super::documents::{Documents, Draft, SCHEMA_MAPS, Target};
 use super::load::typed_keyword;
-use super::matching::Matching;
+use super::matching::MatchCost;
 use super::pattern::{calls_group, has_horizontal_space, states, with_ascii_classes, with_posix_classes};
 use super::text::Json;
-use super::tolls::{ENUM_SET, EnumSet, Toll, is_only_reference};
+use super::extra_costs::{ENUM_SET, EnumSet, ExtraCost, is_only_reference};
 use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::SchemaError;
@@ -26,7 +26,7 @@ const BASE_STATES: usize = 200;
 pub(super) struct Bundle {
     pub(super) schema: Value,
     /// The validation cost of each subschema, which the bundled schema references by index.
-    pub(super) tolls: Vec<Toll>,
+    pub(super) tolls: Vec<ExtraCost>,
     /// The longest chain of subschemas that apply to one value.
     pub(super) chain: usize,
     /// For each depth of a record, the most subschemas that apply to a value and to those around
@@ -104,9 +104,9 @@ struct Copier<'a> {
     has_alternatives: bool,
     syntax: PatternSyntax,
     /// The patterns so far, each of which the validator compiles once, and their estimated states.
-    patterns: HashMap<&'a str, Arc<Matching>>,
+    patterns: HashMap<&'a str, Arc<MatchCost>>,
     states: usize,
-    tolls: Vec<Toll>,
+    tolls: Vec<ExtraCost>,
 }
 
 impl<'a> Copier<'a> {
@@ -191,15 +191,15 @@ impl<'a> Copier<'a> {
             };
             copy.insert(name.to_string(), copied);
         }
-        Ok(self.toll(schema, &copy, index).levy(copy, &mut self.tolls))
+        Ok(self.toll(schema, &copy, index).attach(copy, &mut self.tolls))
     }
 
     /// Returns the validation cost of a copied subschema.
-    fn toll(&self, schema: &Json, copy: &Map<String, Value>, index: usize) -> Toll {
+    fn toll(&self, schema: &Json, copy: &Map<String, Value>, index: usize) -> ExtraCost {
         let copied = |keyword: &str| schema.get(keyword).filter(|_| copy.contains_key(keyword));
         let matching = |pattern: &str| self.patterns.get(pattern).cloned();
         let names = copied("patternProperties").and_then(Json::members).into_iter().flat_map(|patterns| patterns.keys());
-        Toll {
+        ExtraCost {
             subschemas: self.subschemas[index].applies.len(),
             pattern: copied("pattern").and_then(Json::as_str).and_then(matching),
             names: names.filter_map(matching).collect(),
@@ -219,7 +219,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Counts a pattern's states and returns its matching cost. `written` is the original text.
-    fn spend(&mut self, pattern: &str, written: &str) -> Result<Matching, SchemaError> {
+    fn spend(&mut self, pattern: &str, written: &str) -> Result<MatchCost, SchemaError> {
         let refusal = |why: &str| format!("cannot validate records: the pattern '{}' {why}", excerpt(written));
         let pattern = with_ascii_classes(pattern);
         let tree = Expr::parse_tree(&pattern)
@@ -234,7 +234,7 @@ impl<'a> Copier<'a> {
                 limits::JSON_PATTERN_STATES
             ))));
         }
-        Ok(Matching::new(&pattern, tree.expr))
+        Ok(MatchCost::new(&pattern, tree.expr))
     }
 
     fn reference(&mut self, schema: &'a Json, value: &'a Json, index: usize) -> Result<Value, SchemaError> {

@@ -9,7 +9,7 @@ use super::bundle::{Bundle, bundle};
 use super::documents::{Documents, Draft};
 use super::meter::{self, Counted, Metered};
 use super::text::{dialect, with_java_numbers};
-use super::tolls::{ENUM_SET, EnumSet, TOLL, without_tolls};
+use super::extra_costs::{ENUM_SET, EnumSet, COST_KEYWORD, without_costs};
 use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::{Codec, CodecError, SchemaError};
@@ -54,7 +54,7 @@ impl JsonCodec {
     /// Validates a record that was parsed from `text`.
     fn validate(&self, validator: &Validator<Metered>, record: &Value, text: &str) -> Result<(), String> {
         let steps = limits::json_validation_steps(text.len());
-        let is_valid = meter::within(steps, || validator.is_valid(Counted(record))).ok_or_else(|| {
+        let is_valid = meter::with_budget(steps, || validator.is_valid(Counted(record))).ok_or_else(|| {
             format!(
                 "validating the record takes more than the limit of {steps} steps; simplify the schema's alternatives, patterns \
                  and unevaluated keywords, or turn validation off"
@@ -63,7 +63,7 @@ impl JsonCodec {
         if is_valid {
             return Ok(());
         }
-        match self.can_explain(text).then(|| meter::within(steps, || validator.validate(Counted(record)))).flatten() {
+        match self.can_explain(text).then(|| meter::with_budget(steps, || validator.validate(Counted(record)))).flatten() {
             Some(verdict) => verdict.map_err(|error| describe(&error)),
             None => Err("the record does not fit the schema, and is too large or nests too deep to search for the place".to_owned()),
         }
@@ -83,7 +83,7 @@ fn compile(bundle: &Bundle, is_modern: bool, syntax: PatternSyntax) -> Result<Va
         .offline()
         .with_draft(if is_modern { jsonschema::Draft::Draft202012 } else { jsonschema::Draft::Draft7 })
         .with_pattern_options(PatternOptions::fancy_regex().syntax(syntax).backtrack_limit(limits::JSON_BACKTRACKS))
-        .with_keyword(TOLL, move |_, index, _| {
+        .with_keyword(COST_KEYWORD, move |_, index, _| {
             let toll = index.as_u64().and_then(|index| tolls.get(index as usize));
             Ok(Box::new(toll.cloned().unwrap_or_default()))
         })
@@ -95,7 +95,7 @@ fn compile(bundle: &Bundle, is_modern: bool, syntax: PatternSyntax) -> Result<Va
 /// The value stays out of the message, because it can be long or secret.
 fn describe(error: &ValidationError<'_>) -> String {
     let reason = match error.kind() {
-        ValidationErrorKind::Not { schema } => format!("{} is not allowed for the value", without_tolls(schema)),
+        ValidationErrorKind::Not { schema } => format!("{} is not allowed for the value", without_costs(schema)),
         _ => error.masked_with("the value").to_string(),
     };
     format!("#{}: {}", excerpt(&error.instance_path().to_string()), excerpt(&reason))

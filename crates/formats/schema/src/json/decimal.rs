@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_far_exponent_costs_nothing() {
+    fn a_huge_exponent_is_cheap() {
         let [huge, tiny, three] = ["1e2000000000", "25e-2000000000", "3.0"].map(|text| Factor::parse(text).unwrap());
         assert!(huge.is_multiple_of(&tiny) && !tiny.is_multiple_of(&huge) && !huge.is_multiple_of(&three) && !huge.has_value_of(&tiny));
         assert!(three.has_value_of(&Factor::parse("0.3e1").unwrap()) && parse("10e2147483646").is_none());

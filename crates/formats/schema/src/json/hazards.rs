@@ -12,7 +12,7 @@ use super::documents::{self, Documents, Draft, SCHEMA_MAPS};
 use super::graph::Type;
 use super::load::typed_keyword;
 use super::text::Json;
-use super::value_types::{Party, TypeSet, applied, items, texts};
+use super::value_types::{SchemaSide, TypeSet, applied, items, texts};
 use crate::compatibility::Policy;
 use crate::excerpt::excerpt;
 use crate::hazards::Report;
@@ -27,9 +27,9 @@ pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, policy: Policy, 
     let (their_root, their_dependencies) = (documents::read(&writer.canonical)?, documents::read_all(&writer.dependencies)?);
     let (ours, theirs) = (Documents::new(&our_root, &our_dependencies)?, Documents::new(&their_root, &their_dependencies)?);
     let (seen, waiting, fingerprints, retyped) = Default::default();
-    let parties = [[Party::reader(&ours), Party::writer(&theirs)], [Party::reader(&theirs), Party::writer(&ours)]];
+    let parties = [[SchemaSide::reader(&ours), SchemaSide::writer(&theirs)], [SchemaSide::reader(&theirs), SchemaSide::writer(&ours)]];
     let mut search = Search { reader: &ours, writer: &theirs, parties, policy, report, seen, waiting, fingerprints, retyped };
-    let place = Place { field: excerpt(reader.title.as_deref().unwrap_or_default()), branch: None, is_negated: false };
+    let place = Location { field: excerpt(reader.title.as_deref().unwrap_or_default()), branch: None, is_negated: false };
     search.visit(&our_root, vec![&their_root], &place)?;
     while let Some((schema, written, place)) = search.waiting.pop_front() {
         (search.reader, search.writer) = if place.is_negated { (&theirs, &ours) } else { (&ours, &theirs) };
@@ -66,7 +66,7 @@ fn collect_tags(schema: &Json, field: &str, report: &mut Report) -> Result<(), S
 }
 
 #[derive(Clone)]
-struct Place {
+struct Location {
     field: String,
     /// A keyword such as `then`, if the subschema applies only there.
     branch: Option<&'static str>,
@@ -74,13 +74,13 @@ struct Place {
     is_negated: bool,
 }
 
-impl Place {
-    fn at(&self, field: &str) -> Place {
-        Place { field: excerpt(field), ..*self }
+impl Location {
+    fn at(&self, field: &str) -> Location {
+        Location { field: excerpt(field), ..*self }
     }
 
-    fn under(&self, keyword: &'static str) -> Place {
-        Place { branch: Some(keyword), ..self.clone() }
+    fn under(&self, keyword: &'static str) -> Location {
+        Location { branch: Some(keyword), ..self.clone() }
     }
 }
 
@@ -88,12 +88,12 @@ struct Search<'a, 'r> {
     reader: &'a Documents<'a>,
     writer: &'a Documents<'a>,
     /// The reader and the writer, and then both as they are under `not`.
-    parties: [[Party<'a>; 2]; 2],
+    parties: [[SchemaSide<'a>; 2]; 2],
     policy: Policy,
     report: &'r mut Report,
     /// The addresses of the subschemas that have already been queued.
     seen: HashSet<(usize, Vec<usize>)>,
-    waiting: VecDeque<(&'a Json, Vec<&'a Json>, Place)>,
+    waiting: VecDeque<(&'a Json, Vec<&'a Json>, Location)>,
     fingerprints: HashMap<usize, u64>,
     /// The fields whose type change was already reported, to avoid duplicates from alternatives.
     retyped: HashSet<String>,
@@ -101,7 +101,7 @@ struct Search<'a, 'r> {
 
 impl<'a> Search<'a, '_> {
     /// Queues a comparison. An empty `written` means that the writer allows every value.
-    fn visit(&mut self, schema: &'a Json, written: Vec<&'a Json>, place: &Place) -> Result<(), SchemaError> {
+    fn visit(&mut self, schema: &'a Json, written: Vec<&'a Json>, place: &Location) -> Result<(), SchemaError> {
         self.report.spend(4 + written.len() + place.field.len() / 32)?;
         let mut addresses: Vec<usize> = written.iter().map(|schema| schema.address()).collect();
         addresses.sort_unstable();
@@ -112,7 +112,7 @@ impl<'a> Search<'a, '_> {
         Ok(())
     }
 
-    fn add(&mut self, kind: &'static str, place: &Place, reason: String) {
+    fn add(&mut self, kind: &'static str, place: &Location, reason: String) {
         if place.is_negated {
             let reason = "under \"not\", the reader refuses values that the writer allows";
             return self.report.add("CONSTRAINT_CHANGED", &place.field, reason.to_owned());
@@ -121,11 +121,11 @@ impl<'a> Search<'a, '_> {
         self.report.add(kind, &place.field, format!("{branch}{reason}"));
     }
 
-    fn inside(&mut self, place: &Place, name: &str) -> Result<Place, SchemaError> {
+    fn inside(&mut self, place: &Location, name: &str) -> Result<Location, SchemaError> {
         Ok(place.at(&self.report.name(&place.field, name)?))
     }
 
-    fn pair(&mut self, schema: &'a Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+    fn pair(&mut self, schema: &'a Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
         let (read, written) = (applied(self.reader, &[schema], self.report)?, applied(self.writer, written, self.report)?);
         if written.iter().any(|schema| matches!(schema, Json::Bool(false))) {
             return Ok(());
@@ -144,7 +144,7 @@ impl<'a> Search<'a, '_> {
             for (keyword, value) in schema.members().into_iter().flatten() {
                 self.report.spend(1 + written.len() / 8)?;
                 let constrained = typed_keyword(keyword, self.reader.draft(schema)).map(|(_, of)| of);
-                if constrained.is_some_and(|of| !can_be(&written, of)) {
+                if constrained.is_some_and(|of| !allows_type(&written, of)) {
                     continue;
                 }
                 if let Some(allowed) = constants(keyword, value).filter(|_| lists_all && keyword != "type") {
@@ -168,14 +168,14 @@ impl<'a> Search<'a, '_> {
     }
 
     /// Pairs the subschemas under one reader keyword with the writer's. One that the writer lacks
-    /// is reported only if `says_all`, which means that `written` has all of its constraints.
+    /// is reported only if `is_complete`, which means that `written` has all of its constraints.
     fn descend(
         &mut self,
         schema: &'a Json,
         (keyword, value): (&str, &'a Json),
         written: &[&'a Json],
-        says_all: bool,
-        place: &Place,
+        is_complete: bool,
+        place: &Location,
     ) -> Result<(), SchemaError> {
         match (keyword, value) {
             ("properties" | "patternProperties", Json::Object(members)) => {
@@ -184,27 +184,27 @@ impl<'a> Search<'a, '_> {
                     let place = self.inside(place, name)?;
                     let same: Vec<&Json> = values(written, keyword).filter_map(|map| map.get(name)).collect();
                     // Undeclared properties are rare, but a `not` that drops one rejects more.
-                    if !same.is_empty() || (says_all && place.is_negated) {
+                    if !same.is_empty() || (is_complete && place.is_negated) {
                         self.visit(member, same, &place)?;
                     }
                 }
                 Ok(())
             }
-            ("dependencies" | "dependentRequired" | "dependentSchemas", _) => self.dependencies((keyword, value), written, says_all, place),
+            ("dependencies" | "dependentRequired" | "dependentSchemas", _) => self.dependencies((keyword, value), written, is_complete, place),
             ("items" | "prefixItems", Json::Array(first)) => first
                 .iter()
                 .enumerate()
-                .try_for_each(|(index, item)| self.item(item, index, written, says_all, &place.at(&format!("{}[{index}]", place.field)))),
+                .try_for_each(|(index, item)| self.item(item, index, written, is_complete, &place.at(&format!("{}[{index}]", place.field)))),
             ("items" | "additionalItems", _) if further_items(schema).is_some_and(|further| further.address() == value.address()) => {
                 let first = tuple(schema).len();
                 let last = written.iter().map(|other| tuple(other).len()).fold(first, usize::max);
                 let place = place.at(&format!("{}[]", place.field));
-                (first..=last).try_for_each(|index| self.item(value, index, written, says_all, &place))
+                (first..=last).try_for_each(|index| self.item(value, index, written, is_complete, &place))
             }
             ("contains" | "additionalProperties" | "propertyNames", Json::Object(_)) => {
                 let same: Vec<&Json> = values(written, keyword).collect();
                 // Adding either of the other two keywords is reported as a new assertion.
-                let may_be_new = says_all && keyword == "additionalProperties" && self.policy != Policy::Lenient;
+                let may_be_new = is_complete && keyword == "additionalProperties" && self.policy != Policy::Lenient;
                 if same.is_empty() && !may_be_new {
                     return Ok(());
                 }
@@ -217,11 +217,11 @@ impl<'a> Search<'a, '_> {
     }
 
     /// Pairs the reader's subschema for the item at `index` with the writer's.
-    fn item(&mut self, ours: &'a Json, index: usize, written: &[&'a Json], says_all: bool, place: &Place) -> Result<(), SchemaError> {
+    fn item(&mut self, ours: &'a Json, index: usize, written: &[&'a Json], is_complete: bool, place: &Location) -> Result<(), SchemaError> {
         self.report.spend(1 + written.len() / 8)?;
         let theirs: Vec<&Json> = written.iter().filter_map(|&other| tuple(other).get(index).or_else(|| further_items(other))).collect();
         let ends_before = values(written, "maxItems").filter_map(number).any(|most| most <= index as f64);
-        if ends_before || (theirs.is_empty() && !says_all) { Ok(()) } else { self.visit(ours, theirs, place) }
+        if ends_before || (theirs.is_empty() && !is_complete) { Ok(()) } else { self.visit(ours, theirs, place) }
     }
 
     /// Pairs each property dependency with the writer's constraints on objects with that property.
@@ -229,15 +229,15 @@ impl<'a> Search<'a, '_> {
         &mut self,
         (keyword, ours): (&str, &'a Json),
         written: &[&'a Json],
-        says_all: bool,
-        place: &Place,
+        is_complete: bool,
+        place: &Location,
     ) -> Result<(), SchemaError> {
-        let place = Place { branch: DEPENDENCIES.into_iter().find(|known| *known == keyword), ..place.clone() };
+        let place = Location { branch: DEPENDENCIES.into_iter().find(|known| *known == keyword), ..place.clone() };
         for (name, dependency) in ours.members().into_iter().flatten() {
             self.report.spend(1 + written.len() / 2)?;
             let maps = DEPENDENCIES.into_iter().flat_map(|keyword| values(written, keyword));
             let same: Vec<&Json> = maps.filter_map(|map| map.get(name)).collect();
-            if (says_all || !same.is_empty()) && !written.iter().any(|other| forbids(other, name)) {
+            if (is_complete || !same.is_empty()) && !written.iter().any(|other| forbids_property(other, name)) {
                 self.visit(dependency, [&same[..], written].concat(), &place)?;
             }
         }
@@ -245,7 +245,7 @@ impl<'a> Search<'a, '_> {
     }
 
     /// Pairs a `not` with the writer's identical `not`, or else with its only one.
-    fn negation(&mut self, ours: &'a Json, written: &[&'a Json], written_types: TypeSet, place: &Place) -> Result<(), SchemaError> {
+    fn negation(&mut self, ours: &'a Json, written: &[&'a Json], written_types: TypeSet, place: &Location) -> Result<(), SchemaError> {
         let refused = applied(self.reader, &[ours], self.report)?;
         if !self.parties[usize::from(place.is_negated)][0].types(&refused, self.report)?.meets(written_types) {
             return Ok(());
@@ -256,12 +256,12 @@ impl<'a> Search<'a, '_> {
             self.add("CONSTRAINT_ADDED", place, "the reader has a \"not\" that the writer lacks".to_owned());
             return Ok(());
         };
-        self.visit(partner, vec![ours], &Place { is_negated: !place.is_negated, ..place.under("not") })
+        self.visit(partner, vec![ours], &Location { is_negated: !place.is_negated, ..place.under("not") })
     }
 
     /// Pairs each alternative of the writer with the reader's of the same text, or else with the only
     /// one of its type. Any other pairing would be a guess.
-    fn alternatives(&mut self, ours: &'a [Json], written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+    fn alternatives(&mut self, ours: &'a [Json], written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
         let lists: Vec<&Json> = values(written, "anyOf").chain(values(written, "oneOf")).collect();
         let [theirs] = lists[..] else { return Ok(()) };
         let (mut by_text, mut by_type) = (HashMap::new(), HashMap::<_, Vec<&Json>>::new());
@@ -284,7 +284,7 @@ impl<'a> Search<'a, '_> {
         Ok(first.map(|names| names.fingerprint(&mut self.fingerprints)))
     }
 
-    fn conditional(&mut self, schema: &'a Json, condition: &Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+    fn conditional(&mut self, schema: &'a Json, condition: &Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
         self.report.spend(written.len())?;
         let text = condition.fingerprint(&mut self.fingerprints);
         let is_alike = |other: &&Json| other.get("if").is_some_and(|other| other.fingerprint(&mut self.fingerprints) == text);
@@ -303,7 +303,7 @@ impl<'a> Search<'a, '_> {
     }
 
     /// Compares the allowed types, and returns the writer's.
-    fn types(&mut self, read: &[&'a Json], written: &[&'a Json], place: &Place) -> Result<TypeSet, SchemaError> {
+    fn types(&mut self, read: &[&'a Json], written: &[&'a Json], place: &Location) -> Result<TypeSet, SchemaError> {
         let [reader, writer] = &mut self.parties[usize::from(place.is_negated)];
         let (ours, theirs) = (reader.types(read, self.report)?, writer.types(written, self.report)?);
         if ours != TypeSet::NONE && !theirs.is_within(ours) && self.retyped.insert(place.field.clone()) {
@@ -312,7 +312,7 @@ impl<'a> Search<'a, '_> {
         Ok(theirs)
     }
 
-    fn constants(&mut self, ours: &[&Json], written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+    fn constants(&mut self, ours: &[&Json], written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
         let allowed: HashSet<u64> = ours.iter().map(|value| value.fingerprint(&mut self.fingerprints)).collect();
         for theirs in constant_lists(written) {
             self.report.spend((ours.len() + theirs.len()) / 4)?;
@@ -324,7 +324,7 @@ impl<'a> Search<'a, '_> {
         Ok(())
     }
 
-    fn required(&mut self, schema: &Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+    fn required(&mut self, schema: &Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
         let present: HashSet<&str> = written.iter().flat_map(|other| required_names(other)).collect();
         self.report.spend(present.len() / 4)?;
         // A registry allows this on purpose, because Confluent's deserializer fills in the default.
@@ -337,7 +337,7 @@ impl<'a> Search<'a, '_> {
     }
 
     /// Reports the properties that the writer lists and a closed reader does not.
-    fn closed(&mut self, schema: &Json, written: &[&'a Json], place: &Place) -> Result<(), SchemaError> {
+    fn closed(&mut self, schema: &Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
         if self.policy == Policy::Lenient || schema.get("patternProperties").is_some() {
             return Ok(());
         }
@@ -360,14 +360,14 @@ impl<'a> Search<'a, '_> {
         Ok(())
     }
 
-    fn assertion(&mut self, keyword: &str, ours: &Json, written: &[&'a Json], place: &Place) {
+    fn assertion(&mut self, keyword: &str, ours: &Json, written: &[&'a Json], place: &Location) {
         let is_subschema = matches!(keyword, "contains" | "propertyNames");
         let is_assertion =
             matches!(ours, Json::Number(_) | Json::String(_)) || matches!((keyword, ours), ("uniqueItems", Json::Bool(true)));
         if !(is_subschema || is_assertion) || values(written, keyword).any(|theirs| is_subschema || implies(keyword, theirs, ours)) {
             return;
         }
-        if is_met_anyway(keyword, ours, written) {
+        if is_redundant(keyword, ours, written) {
             return;
         }
         let (kind, theirs) = match values(written, keyword).next() {
@@ -413,7 +413,7 @@ fn implies(keyword: &str, theirs: &Json, ours: &Json) -> bool {
 }
 
 /// Returns whether the reader's keyword has no effect or is implied by other writer keywords.
-fn is_met_anyway(keyword: &str, ours: &Json, written: &[&Json]) -> bool {
+fn is_redundant(keyword: &str, ours: &Json, written: &[&Json]) -> bool {
     let Some(bound) = number(ours) else {
         return keyword == "pattern" && matches!(ours, Json::String(pattern) if pattern.is_empty() || pattern == ".*");
     };
@@ -439,7 +439,7 @@ fn required_names(schema: &Json) -> impl Iterator<Item = &str> {
     items(Some(schema.get("required").unwrap_or(schema))).iter().filter_map(Json::as_str)
 }
 
-fn forbids(schema: &Json, name: &str) -> bool {
+fn forbids_property(schema: &Json, name: &str) -> bool {
     let unlisted = schema.get("additionalProperties").filter(|_| schema.get("patternProperties").is_none());
     matches!(schema.get("properties").and_then(|properties| properties.get(name)).or(unlisted), Some(Json::Bool(false)))
 }
@@ -455,7 +455,7 @@ fn further_items(schema: &Json) -> Option<&Json> {
 }
 
 /// Returns whether the writer's `type`s allow a value of this type.
-fn can_be(written: &[&Json], of: Type) -> bool {
+fn allows_type(written: &[&Json], of: Type) -> bool {
     let fits = |name: &str| {
         matches!(
             (of, name),

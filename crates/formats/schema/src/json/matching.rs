@@ -9,47 +9,47 @@ use crate::limits;
 
 /// The number of active regex positions that cost one step per byte. The engine rarely has to track
 /// them individually.
-const STEP_PLACES: usize = 4;
+const POSITIONS_PER_STEP: usize = 4;
 /// With fewer active positions than this, a match costs about as much as reading the string.
-const FEW_PLACES: usize = 8;
+const CHEAP_POSITIONS: usize = 8;
 /// The bytes per step for a scan that does not track individual positions.
 const STEP_SCAN_BYTES: usize = 64;
 /// The increasing backtrack limits that are tried before the validator's own.
-const TRIALS: [usize; 3] = [64, 1_024, 16_384];
+const BACKTRACK_LIMITS: [usize; 3] = [64, 1_024, 16_384];
 
-pub(super) struct Matching {
+pub(super) struct MatchCost {
     /// The maximum number of regex positions that are active for one input byte.
     places: usize,
     /// Whether the pattern can read the rest of the string again for each byte.
     rescans: bool,
-    /// The pattern, if the engine backtracks for it, and its compiled forms for the [`TRIALS`].
+    /// The pattern, if the engine backtracks for it, and its compiled forms for the [`BACKTRACK_LIMITS`].
     backtracking: Option<(String, [OnceLock<Option<Regex>>; 3])>,
 }
 
-impl Matching {
+impl MatchCost {
     /// `tree` is the parsed `pattern`.
-    pub(super) fn new(pattern: &str, mut tree: Expr) -> Matching {
+    pub(super) fn new(pattern: &str, mut tree: Expr) -> MatchCost {
         let backtracking = backtracks(&tree).then(|| (pattern.to_owned(), Default::default()));
         drop_optional_end(&mut tree);
         let extent = measure(&tree, if is_anchored(&tree) { 1 } else { usize::MAX });
-        Matching { places: extent.places, rescans: extent.rescans, backtracking }
+        MatchCost { places: extent.places, rescans: extent.rescans, backtracking }
     }
 
     /// Returns whether a match costs about as much as reading the string.
     pub(super) fn is_cheap(&self) -> bool {
-        self.places < FEW_PLACES && self.backtracking.is_none()
+        self.places < CHEAP_POSITIONS && self.backtracking.is_none()
     }
 
     /// Charges the cost of a match, and returns whether any budget is left.
     pub(super) fn pay(&self, text: &str) -> bool {
         let scan = 1 + text.len() / STEP_SCAN_BYTES;
         let rescans = if self.rescans { scan.saturating_mul(text.len()) } else { 0 };
-        if !spend(1 + self.places.saturating_mul(text.len()) / STEP_PLACES) || !spend(rescans) {
+        if !spend(1 + self.places.saturating_mul(text.len()) / POSITIONS_PER_STEP) || !spend(rescans) {
             return false;
         }
         let Some((pattern, compiled)) = &self.backtracking else { return true };
         // The engine does not say how often it has backtracked, only whether a limit was enough.
-        for (limit, regex) in TRIALS.into_iter().zip(compiled) {
+        for (limit, regex) in BACKTRACK_LIMITS.into_iter().zip(compiled) {
             if !spend(limit.saturating_mul(scan)) {
                 return false;
             }

@@ -1,7 +1,7 @@
 //! Enforces a step budget on JSON Schema validation.
 //!
 //! The validator has no limit, but reads records only through the traits here, which charge each
-//! access. Once the budget is spent, all values appear empty and [`within`] discards the result.
+//! access. Once the budget is spent, all values appear empty and [`with_budget`] discards the result.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -18,21 +18,21 @@ const FEW_ITEMS: usize = 8;
 
 thread_local! {
     /// The remaining steps. Thread-local, because the validator also creates values of its own.
-    static LEFT: Cell<usize> = const { Cell::new(0) };
+    static STEPS_LEFT: Cell<usize> = const { Cell::new(0) };
 }
 
 /// Runs a validation, and returns its result unless it needs `steps` or more.
-pub(super) fn within<T>(steps: usize, validation: impl FnOnce() -> T) -> Option<T> {
-    LEFT.set(steps);
+pub(super) fn with_budget<T>(steps: usize, validation: impl FnOnce() -> T) -> Option<T> {
+    STEPS_LEFT.set(steps);
     let result = validation();
-    (LEFT.get() > 0).then_some(result)
+    (STEPS_LEFT.get() > 0).then_some(result)
 }
 
 /// Charges `steps`, and returns whether any budget is left.
 #[inline]
 pub(super) fn spend(steps: usize) -> bool {
-    let left = LEFT.get().saturating_sub(steps);
-    LEFT.set(left);
+    let left = STEPS_LEFT.get().saturating_sub(steps);
+    STEPS_LEFT.set(left);
     left > 0
 }
 
@@ -157,7 +157,7 @@ impl<'a> Array<'a, Metered> for Counted<&'a [Value]> {
             return items.iter().enumerate().all(|(index, item)| !items[..index].iter().any(|earlier| are_equal(item, earlier)));
         }
         let mut seen = HashSet::new();
-        items.iter().all(|item| paid_key(item).is_some_and(|key| seen.insert(key)))
+        items.iter().all(|item| metered_key(item).is_some_and(|key| seen.insert(key)))
     }
 }
 
@@ -190,7 +190,7 @@ pub(super) fn key(value: &Value) -> Vec<u8> {
 }
 
 /// Returns the [`key`] of a part of a record, unless that uses up the steps.
-pub(super) fn paid_key(value: &Value) -> Option<Vec<u8>> {
+pub(super) fn metered_key(value: &Value) -> Option<Vec<u8>> {
     spend(4).then(|| key(value)).filter(|key| spend(key.len() / 4))
 }
 
@@ -256,7 +256,7 @@ mod tests {
             for (one, other) in values.iter().flat_map(|one| values.iter().map(move |other| (one, other))) {
                 let expected = cmp::equal(one, other);
                 prop_assert_eq!(key(one) == key(other), expected, "{} and {}", one, other);
-                prop_assert_eq!(within(1_000, || are_equal(one, other)), Some(expected));
+                prop_assert_eq!(with_budget(1_000, || are_equal(one, other)), Some(expected));
             }
         }
     }

@@ -3,7 +3,7 @@
 //! `text` reads JSON, and `documents` resolves references. `load` checks a schema and turns it into
 //! a `graph`; `compare` compares two graphs, and `report` formats the result. `codec` validates
 //! records against the `bundle` of a schema and its dependencies, within the steps that `meter`,
-//! `tolls` and `matching` count. `tags` finds and edits tags. `hazards` looks where the registry's
+//! `extra_costs` and `matching` count. `tags` finds and edits tags. `hazards` looks where the registry's
 //! comparison does not, and `links` serves the loading of files.
 
 mod assertions;
@@ -24,7 +24,7 @@ pub(crate) mod tags;
 #[cfg(test)]
 mod tests;
 mod text;
-mod tolls;
+mod extra_costs;
 mod value_types;
 
 use std::sync::Arc;

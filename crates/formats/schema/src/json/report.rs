@@ -21,7 +21,7 @@ const LENIENT: [&str; 9] = [
 
 /// How a change breaks a reader. Each has its own sentence in a verbose response.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Harm {
+pub(super) enum Breakage {
     None,
     KeywordAdded,
     Raised,
@@ -40,11 +40,11 @@ pub(super) enum Harm {
 
 /// The registry's `errorType` and what it does to a reader.
 #[derive(Clone, Copy)]
-pub(super) struct Change(pub(super) &'static str, pub(super) Harm);
+pub(super) struct Change(pub(super) &'static str, pub(super) Breakage);
 
 impl Change {
     pub(super) fn breaks(self, policy: Policy) -> bool {
-        self.1 != Harm::None && !(policy == Policy::Lenient && LENIENT.contains(&self.0))
+        self.1 != Breakage::None && !(policy == Policy::Lenient && LENIENT.contains(&self.0))
     }
 
     fn description(self, path: &str) -> String {
@@ -52,27 +52,27 @@ impl Change {
         let at = format!("at path '{path}'");
         let uncovered = "and is not covered by its partially open content model";
         match self.1 {
-            Harm::None | Harm::ItemsConstrained => String::new(),
-            Harm::KeywordAdded => format!("The keyword {at} in the {r} schema is not present in the {w} schema"),
-            Harm::Raised => format!("The value {at} in the {r} schema is more than its value in the {w} schema"),
-            Harm::Lowered => format!("The value {at} in the {r} schema is less than its value in the {w} schema"),
-            Harm::ValueChanged => format!("The value {at} is different between the {r} and {w} schema"),
-            Harm::Fewer => format!("An array or combined type {at} has fewer elements in the {r} schema than the {w} schema"),
-            Harm::More => format!("An array or combined type {at} has more elements in the {r} schema than the {w} schema"),
-            Harm::TypeChanged => format!("A type {at} is different between the {r} schema and the {w} schema"),
-            Harm::AddedToOpen => {
+            Breakage::None | Breakage::ItemsConstrained => String::new(),
+            Breakage::KeywordAdded => format!("The keyword {at} in the {r} schema is not present in the {w} schema"),
+            Breakage::Raised => format!("The value {at} in the {r} schema is more than its value in the {w} schema"),
+            Breakage::Lowered => format!("The value {at} in the {r} schema is less than its value in the {w} schema"),
+            Breakage::ValueChanged => format!("The value {at} is different between the {r} and {w} schema"),
+            Breakage::Fewer => format!("An array or combined type {at} has fewer elements in the {r} schema than the {w} schema"),
+            Breakage::More => format!("An array or combined type {at} has more elements in the {r} schema than the {w} schema"),
+            Breakage::TypeChanged => format!("A type {at} is different between the {r} schema and the {w} schema"),
+            Breakage::AddedToOpen => {
                 format!("The {r} schema has an open content model and has a property or item {at} which is missing in the {w} schema")
             }
-            Harm::RequiredAdded => {
+            Breakage::RequiredAdded => {
                 format!("The {r} schema has an unopen content model and has a required property {at} which is missing in the {w} schema")
             }
-            Harm::RemovedFromClosed => {
+            Breakage::RemovedFromClosed => {
                 format!("The {r} has a closed content model and is missing a property or item present {at} in the {w} schema")
             }
-            Harm::RemovedUncovered => {
+            Breakage::RemovedUncovered => {
                 format!("A property or item is missing in the {r} schema but present {at} in the {w} schema {uncovered}")
             }
-            Harm::AddedUncovered => format!("The {r} schema has a property or item {at} which is missing in the {w} schema {uncovered}"),
+            Breakage::AddedUncovered => format!("The {r} schema has a property or item {at} which is missing in the {w} schema {uncovered}"),
         }
     }
 
@@ -87,22 +87,22 @@ impl Change {
             ("COMBINED_TYPE_SUBSCHEMAS_CHANGED", _) => "an alternative or a condition of the writer has no match in the reader",
             ("NOT_TYPE_EXTENDED", _) => "the reader's \"not\" excludes more than the writer's",
             (kind, _) if kind.starts_with("DEPENDENCY") => "where it is present, the reader demands more than the writer",
-            (kind, Harm::KeywordAdded) if kind.ends_with("REMOVED") => {
+            (kind, Breakage::KeywordAdded) if kind.ends_with("REMOVED") => {
                 return format!("the reader forbids {keyword}, and the writer does not");
             }
-            (_, Harm::KeywordAdded) => return format!("the reader sets {keyword}, and the writer does not"),
-            (_, Harm::Raised) => return format!("the reader's {keyword} is higher than the writer's"),
-            (_, Harm::Lowered) => return format!("the reader's {keyword} is lower than the writer's"),
-            (_, Harm::ValueChanged) => return format!("the reader's {keyword} differs from the writer's"),
-            (_, Harm::Fewer | Harm::More | Harm::ItemsConstrained) => {
+            (_, Breakage::KeywordAdded) => return format!("the reader sets {keyword}, and the writer does not"),
+            (_, Breakage::Raised) => return format!("the reader's {keyword} is higher than the writer's"),
+            (_, Breakage::Lowered) => return format!("the reader's {keyword} is lower than the writer's"),
+            (_, Breakage::ValueChanged) => return format!("the reader's {keyword} differs from the writer's"),
+            (_, Breakage::Fewer | Breakage::More | Breakage::ItemsConstrained) => {
                 return format!("the reader restricts {keyword} more than the writer");
             }
-            (_, Harm::None | Harm::TypeChanged) => "the reader's type differs from the writer's",
-            (_, Harm::AddedToOpen) => "only the reader describes it, and the writer's schema is open, so it may write anything there",
-            (_, Harm::RequiredAdded) => "the reader requires it and has no default, and the writer does not have it",
-            (_, Harm::RemovedFromClosed) => "the writer may write it, and the reader allows nothing that it does not list",
-            (_, Harm::RemovedUncovered) => "only the writer lists it, and it does not fit the reader's rule for what is not listed",
-            (_, Harm::AddedUncovered) => "only the reader lists it, and the writer's rule for what is not listed allows more",
+            (_, Breakage::None | Breakage::TypeChanged) => "the reader's type differs from the writer's",
+            (_, Breakage::AddedToOpen) => "only the reader describes it, and the writer's schema is open, so it may write anything there",
+            (_, Breakage::RequiredAdded) => "the reader requires it and has no default, and the writer does not have it",
+            (_, Breakage::RemovedFromClosed) => "the writer may write it, and the reader allows nothing that it does not list",
+            (_, Breakage::RemovedUncovered) => "only the writer lists it, and it does not fit the reader's rule for what is not listed",
+            (_, Breakage::AddedUncovered) => "only the reader lists it, and the writer's rule for what is not listed allows more",
         };
         plain.to_owned()
     }

@@ -64,7 +64,7 @@ fn normalizing_sorts_names_and_keeps_lists() {
 }
 
 #[test]
-fn a_refusal_names_the_place() {
+fn a_parse_error_reports_its_location() {
     for (text, message) in [
         ("{\n\"a\":1,}", "invalid JSON: expected a name in double quotes but found '}' at line 2, column 7"),
         (r#"{"properties":{"a":{"type":"text"}}}"#, "#/properties/a/type: unknown type 'text'"),
@@ -95,7 +95,7 @@ fn references_reach_dependencies_ids_and_anchors() {
 }
 
 #[test]
-fn an_incompatibility_has_the_registrys_words_and_plain_ones() {
+fn an_incompatibility_has_a_registry_message_and_a_plain_reason() {
     let order = |tag: Value| schema(&json!({"title": "Order", "properties": {"tags": {"items": tag}}}));
     let found = order(json!({"maxLength": 3})).incompatibilities(&*order(json!({"maxLength": 5})), Policy::Strict).unwrap();
     assert_eq!((&*found[0].field, &*found[0].reason), ("Order.tags[]", "the reader's maxLength is lower than the writer's"));
@@ -135,14 +135,14 @@ fn lenient_lets_an_open_object_gain_a_property() {
 }
 
 #[test]
-fn an_alternative_gives_up_its_match_for_one_that_has_no_other() {
+fn alternatives_are_reassigned_to_find_a_complete_matching() {
     let any = |a: u32, b: u32| json!({"anyOf": [{"maxLength": a}, {"maxLength": b}]});
     assert_eq!(breaks(&any(1, 5), &any(9, 2)), [""; 0]);
     assert_eq!(breaks(&any(3, 5), &any(9, 2)), ["COMBINED_TYPE_SUBSCHEMAS_CHANGED the record"]);
 }
 
 #[test]
-fn a_break_inside_a_cycle_is_found_from_every_entry() {
+fn an_incompatibility_in_a_ref_cycle_is_found_from_every_entry() {
     let version = |of: &str| {
         json!({"properties": {"a": {"$ref": "#/$defs/a"}, "b": {"oneOf": [{"$ref": "#/$defs/b"}]}}, "$defs": {
             "a": {"properties": {"next": {"$ref": "#/$defs/b"}, "value": {"type": of}}},
@@ -214,7 +214,7 @@ fn an_error_does_not_copy_much_for_each_alternative() {
 }
 
 #[test]
-fn a_pattern_for_java_leaves_the_classes_ascii() {
+fn java_character_classes_stay_ascii() {
     let names = json!({r"^\d$": {"minimum": 1}, "^[0-9]$": {"maximum": 2}});
     let codec = validating(&*schema(&json!({"pattern": r"(?i)^x\w{1,255}$", "patternProperties": names}))).unwrap();
     for (record, fits) in [(r#""Xa""#, true), (r#""Xé""#, false), (r#"{"1":0}"#, false), (r#"{"1":1,"٣":0}"#, true), (r#"{"1":3}"#, false)]
@@ -224,7 +224,7 @@ fn a_pattern_for_java_leaves_the_classes_ascii() {
 }
 
 #[test]
-fn a_horizontal_space_is_no_hex_digit() {
+fn the_h_escape_matches_horizontal_space_and_not_hex_digits() {
     for (pattern, matched, other) in [
         (r"^a\hb$", "a b", "a1b"),
         (r"^\H$", "1", "\u{a0}"),
@@ -247,7 +247,7 @@ fn finder(pattern: &str) -> Option<impl Fn(&str) -> bool + use<>> {
 }
 
 #[test]
-fn the_classes_of_posix_are_those_of_java() {
+fn posix_classes_match_java() {
     for name in "Alnum Alpha Blank Cntrl Digit Graph Lower Print Punct Space Upper XDigit".split(' ') {
         for shape in [r"^\p{N}$", r"^\P{N}$", r"^[é\P{N}]$", r"^[^\p{N}-é]$", r"^\[?\p{N}\h?$", r"(?=\p{N})\<?"] {
             let pattern = shape.replace('N', name);
@@ -354,7 +354,7 @@ fn assert_too_many_steps(value: Value, record: &Value) {
 }
 
 #[test]
-fn work_that_doubles_with_each_level_of_a_record_ends() {
+fn exponential_validation_hits_the_step_limit() {
     let objects = |inner| json!({"anyOf": [{"properties": {"a": inner}}], "unevaluatedProperties": false});
     assert_too_many_steps(nest(36, json!({}), objects), &nest(36, json!({}), |a| json!({"a": a})));
     let arrays = |inner| json!({"oneOf": [{"prefixItems": [inner]}], "unevaluatedItems": false});
@@ -368,7 +368,7 @@ fn work_that_doubles_with_each_level_of_a_record_ends() {
 }
 
 #[test]
-fn work_that_never_looks_at_the_record_counts() {
+fn schema_only_work_counts_toward_the_step_limit() {
     let blind = json!({"items": {"not": {"anyOf": vec![json!({"not": {}}); 3_000]}}});
     assert_too_many_steps(blind, &json!(vec![0; 3_000]));
     let names: Value = (0..3_000).map(|at| (format!("^p{at}$"), json!({"type": "null"}))).collect();
@@ -376,7 +376,7 @@ fn work_that_never_looks_at_the_record_counts() {
 }
 
 #[test]
-fn a_costly_pattern_counts_and_an_ordinary_one_passes() {
+fn only_costly_patterns_hit_the_step_limit() {
     let long = json!("ab".repeat(20_000));
     for pattern in ["a[ab]{9000}c", "^(?:(?=.*b).)*$"] {
         assert_too_many_steps(json!({"pattern": pattern}), &long);
@@ -407,7 +407,7 @@ fn large_enums_and_unique_items_take_steps_in_proportion() {
 }
 
 #[test]
-fn unevaluated_keywords_may_not_copy_names_without_end() {
+fn name_copying_for_unevaluated_keywords_is_limited() {
     let wide = json!({"properties": (0..2_000).map(|at| (at.to_string(), json!({}))).collect::<Value>()});
     let users = vec![json!({"$ref": "#/$defs/wide", "unevaluatedProperties": false}); 1_001];
     let Err(SchemaError::TooLarge(message)) = modern_codec(json!({"prefixItems": users, "$defs": {"wide": wide}})) else { panic!() };
@@ -415,7 +415,7 @@ fn unevaluated_keywords_may_not_copy_names_without_end() {
 }
 
 #[test]
-fn tolls_show_in_no_message_and_fit_the_stack() {
+fn cost_keywords_stay_out_of_errors_and_fit_the_stack() {
     let codec = modern_codec(json!({"not": {"anyOf": [{"type": "null"}]}})).unwrap();
     assert_eq!(encode(&*codec, "null").unwrap_err(), r#"#: {"anyOf":[{"type":"null"}]} is not allowed for the value"#);
     for links in [2, 45] {
@@ -475,7 +475,7 @@ fn schemas() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn a_schema_reads_what_it_writes(mut value in schemas(), is_modern: bool) {
+    fn a_schema_is_compatible_with_itself(mut value in schemas(), is_modern: bool) {
         if is_modern {
             value["$schema"] = MODERN.into();
         }

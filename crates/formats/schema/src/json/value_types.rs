@@ -52,20 +52,20 @@ impl fmt::Display for TypeSet {
 
 /// A reader's or writer's schema. If its types are unknown, a reader accepts all and a writer
 /// produces none, which avoids false warnings.
-pub(super) struct Party<'a> {
+pub(super) struct SchemaSide<'a> {
     documents: &'a Documents<'a>,
     is_writer: bool,
     /// The types of each alternative, by its address.
     known: HashMap<usize, TypeSet>,
 }
 
-impl<'a> Party<'a> {
-    pub(super) fn reader(documents: &'a Documents<'a>) -> Party<'a> {
-        Party { documents, is_writer: false, known: HashMap::new() }
+impl<'a> SchemaSide<'a> {
+    pub(super) fn reader(documents: &'a Documents<'a>) -> SchemaSide<'a> {
+        SchemaSide { documents, is_writer: false, known: HashMap::new() }
     }
 
-    pub(super) fn writer(documents: &'a Documents<'a>) -> Party<'a> {
-        Party { is_writer: true, ..Party::reader(documents) }
+    pub(super) fn writer(documents: &'a Documents<'a>) -> SchemaSide<'a> {
+        SchemaSide { is_writer: true, ..SchemaSide::reader(documents) }
     }
 
     /// Returns the types that all of these subschemas allow. They come from [`applied`].

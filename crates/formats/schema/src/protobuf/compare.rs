@@ -16,7 +16,7 @@ use super::tree::{Field, File, Label, Message, Oneof, Type, scalar_number};
 use crate::limits::DEPTH;
 use crate::model::Incompatibility;
 
-const REPORTED: usize = 1_000;
+const MAX_INCOMPATIBILITIES: usize = 1_000;
 /// An imported message is reported once for each field that leads to it, which can be exponential.
 /// After this many fields and messages, each pair of imported messages is compared only once more.
 const THOROUGH_STEPS: usize = 20_000;
@@ -29,7 +29,7 @@ pub(super) struct Side<'a> {
 
 pub(super) fn compare<'a>(reader: Side<'a>, writer: Side<'a>) -> Vec<Incompatibility> {
     let (new, old) = (reader.file, writer.file);
-    let root = Place { reader: reader.names.package(new), writer: writer.names.package(old), path: Vec::new(), depth: 0 };
+    let root = Cursor { reader: reader.names.package(new), writer: writer.names.package(old), path: Vec::new(), depth: 0 };
     let mut comparison =
         Comparison { reader, writer, found: Vec::new(), steps: 0, open: Vec::new(), seen: HashSet::new(), postponed: Vec::new() };
     if new.package != old.package {
@@ -106,7 +106,7 @@ enum Step<'a> {
 
 /// The comparison's current position in both schemas.
 #[derive(Clone)]
-struct Place<'a> {
+struct Cursor<'a> {
     reader: Scope,
     writer: Scope,
     path: Vec<Step<'a>>,
@@ -114,14 +114,14 @@ struct Place<'a> {
     depth: usize,
 }
 
-impl<'a> Place<'a> {
-    fn then(&self, step: Step<'a>) -> Place<'a> {
+impl<'a> Cursor<'a> {
+    fn then(&self, step: Step<'a>) -> Cursor<'a> {
         let mut place = self.clone();
         place.path.push(step);
         place
     }
 
-    fn at_field(&self, (field, oneof): Member<'a>) -> Place<'a> {
+    fn at_field(&self, (field, oneof): Member<'a>) -> Cursor<'a> {
         let mut place = self.clone();
         place.path.extend(oneof.map(|oneof| Step::Oneof(&oneof.name)).into_iter().chain([Step::Number(field.number)]));
         place
@@ -182,13 +182,13 @@ struct Comparison<'a> {
     open: Vec<Scope>,
     seen: HashSet<(Scope, Scope)>,
     /// The imported messages at the end of a chain that is too long for the stack.
-    postponed: Vec<(Place<'a>, &'a Message, &'a Message)>,
+    postponed: Vec<(Cursor<'a>, &'a Message, &'a Message)>,
 }
 
 impl<'a> Comparison<'a> {
     /// Records a change. `name` is that of the field or the oneof, and empty for a message.
-    fn report(&mut self, change: Change, place: &Place<'_>, name: &str, reason: String) {
-        if self.found.len() == REPORTED {
+    fn report(&mut self, change: Change, place: &Cursor<'_>, name: &str, reason: String) {
+        if self.found.len() == MAX_INCOMPATIBILITIES {
             return;
         }
         let mut path = Vec::new();
@@ -209,7 +209,7 @@ impl<'a> Comparison<'a> {
         self.found.push(Incompatibility { kind, field: field.join("."), reason, message });
     }
 
-    fn messages(&mut self, outer: &Place<'a>, new: &'a [Message], old: &'a [Message]) {
+    fn messages(&mut self, outer: &Cursor<'a>, new: &'a [Message], old: &'a [Message]) {
         let mut pairs: IndexMap<&str, [Option<&Message>; 2]> = IndexMap::new();
         old.iter().for_each(|message| pairs.entry(&message.name).or_default()[1] = Some(message));
         new.iter().for_each(|message| pairs.entry(&message.name).or_default()[0] = Some(message));
@@ -219,7 +219,7 @@ impl<'a> Comparison<'a> {
         self.steps += pairs.len();
         for (name, pair) in pairs {
             let (reader, writer) = (self.reader.names.enter(outer.reader, name), self.writer.names.enter(outer.writer, name));
-            let place = Place { reader, writer, depth: outer.depth + 1, ..outer.then(Step::Message(name)) };
+            let place = Cursor { reader, writer, depth: outer.depth + 1, ..outer.then(Step::Message(name)) };
             match pair {
                 [Some(new), Some(old)] => self.message(&place, new, old),
                 [None, Some(old)] if old.map_entry().is_none() => {
@@ -230,7 +230,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn message(&mut self, place: &Place<'a>, new: &'a Message, old: &'a Message) {
+    fn message(&mut self, place: &Cursor<'a>, new: &'a Message, old: &'a Message) {
         if self.open.contains(&place.writer) {
             return self.messages(place, &new.messages, &old.messages);
         }
@@ -251,28 +251,28 @@ impl<'a> Comparison<'a> {
         self.open.pop();
     }
 
-    fn obeys_features(&self) -> bool {
+    fn applies_features(&self) -> bool {
         self.reader.file.has_edition() || self.writer.file.has_edition()
     }
 
     fn is_required(&self, side: &Side<'a>, scope: Scope, field: &Field) -> bool {
-        field.label == Some(Label::Required) || self.obeys_features() && side.features(scope, field).presence == Presence::Required
+        field.label == Some(Label::Required) || self.applies_features() && side.features(scope, field).presence == Presence::Required
     }
 
     /// Returns whether only one side encodes the message in a field as a group.
-    fn differ_in_encoding(&self, place: &Place<'a>, [new, old]: [&Field; 2]) -> bool {
-        self.obeys_features()
+    fn differ_in_encoding(&self, place: &Cursor<'a>, [new, old]: [&Field; 2]) -> bool {
+        self.applies_features()
             && self.reader.features(place.reader, new).is_delimited != self.writer.features(place.writer, old).is_delimited
     }
 
-    fn added(&mut self, place: &Place<'a>, member: Member<'a>) {
+    fn added(&mut self, place: &Cursor<'a>, member: Member<'a>) {
         if self.is_required(&self.reader, place.reader, member.0) {
             let reason = "the reader requires this field, and the writer does not have it".to_owned();
             self.report(Change::RequiredAdded, &place.at_field(member), &member.0.name, reason);
         }
     }
 
-    fn removed(&mut self, place: &Place<'a>, member: Member<'a>, kept_oneofs: &HashSet<&str>) {
+    fn removed(&mut self, place: &Cursor<'a>, member: Member<'a>, kept_oneofs: &HashSet<&str>) {
         let (change, reason) = match member {
             (_, Some(oneof)) if kept_oneofs.contains(oneof.name.as_str()) => (
                 Change::OneofFieldRemoved,
@@ -287,7 +287,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Reports a oneof of the reader whose fields the writer can set together.
-    fn oneof(&mut self, place: &Place<'a>, oneof: &'a Oneof, old_fields: &BTreeMap<i32, Member<'a>>) {
+    fn oneof(&mut self, place: &Cursor<'a>, oneof: &'a Oneof, old_fields: &BTreeMap<i32, Member<'a>>) {
         let mut free = BTreeMap::new();
         let mut exclusive = HashMap::new();
         for field in &oneof.fields {
@@ -307,7 +307,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Compares the types of two fields, or a part of them if they are maps.
-    fn types(&mut self, place: &Place<'a>, fields: [&'a Field; 2], [new, old]: [&'a Type; 2], in_map: bool) {
+    fn types(&mut self, place: &Cursor<'a>, fields: [&'a Field; 2], [new, old]: [&'a Type; 2], in_map: bool) {
         let change = match (self.reader.shape(place.reader, new, in_map), self.writer.shape(place.writer, old, in_map)) {
             (Shape::Scalar(new), Shape::Scalar(old)) if new != old => Change::ScalarKind,
             (Shape::Scalar(family), Shape::Scalar(_)) => {
@@ -330,7 +330,7 @@ impl<'a> Comparison<'a> {
             (Shape::Message(new_name, reader), Shape::Message(old_name, writer)) => {
                 match (self.reader.definition(reader), self.writer.definition(writer), reader.zip(writer)) {
                     (Some(new), Some(old), Some((reader, writer))) if new.1 == old.1 => {
-                        let inner = Place { reader, writer, path: new.1.into_iter().map(Step::Message).collect(), depth: place.depth + 1 };
+                        let inner = Cursor { reader, writer, path: new.1.into_iter().map(Step::Message).collect(), depth: place.depth + 1 };
                         // Messages of the schemas themselves are compared where they are declared.
                         if (new.2 || old.2) && !self.imported(inner, new.0, old.0) {
                             let reason = format!("the reader's {} cannot read the writer's", new_name.trim_start_matches('.'));
@@ -347,20 +347,20 @@ impl<'a> Comparison<'a> {
         self.report_types(change, place, &fields[0].name, [new, old]);
     }
 
-    fn report_types(&mut self, change: Change, place: &Place<'_>, name: &str, types: [&Type; 2]) {
+    fn report_types(&mut self, change: Change, place: &Cursor<'_>, name: &str, types: [&Type; 2]) {
         let [new, old] = types.map(|kind| kind.to_string().trim_start_matches('.').to_owned());
         self.report(change, place, name, format!("the reader expects {new}, and the writer writes {old}"));
     }
 
     /// Compares two messages of which one or both are imported, and returns whether nothing broke.
-    fn imported(&mut self, place: Place<'a>, new: &'a Message, old: &'a Message) -> bool {
+    fn imported(&mut self, place: Cursor<'a>, new: &'a Message, old: &'a Message) -> bool {
         let before = self.found.len();
         let too_deep = place.depth > DEPTH;
         if (too_deep || self.steps > THOROUGH_STEPS) && !self.seen.insert((place.reader, place.writer)) {
             return true;
         }
         if too_deep {
-            self.postponed.push((Place { depth: 0, ..place }, new, old));
+            self.postponed.push((Cursor { depth: 0, ..place }, new, old));
         } else {
             self.message(&place, new, old);
         }

@@ -4,11 +4,11 @@
 //! label `optional` on every singular field, and the features. Only editions have features, so such
 //! a text gets the defaults of an edition. One without any cannot be told from proto2.
 
-use super::tree::{Enum, Extend, Field, File, Label, Message, Oneof, Setting, Syntax, Type, Value, flag};
+use super::tree::{Enum, Extend, Field, File, Label, Message, Oneof, ProtoOption, Syntax, Type, Value, flag};
 use crate::model::SchemaError;
 
 /// The features that decide how records are encoded, and their values.
-const OBEYED: [(&str, &[&str]); 4] = [
+const ENCODING_FEATURES: [(&str, &[&str]); 4] = [
     ("field_presence", &["EXPLICIT", "IMPLICIT", "LEGACY_REQUIRED"]),
     ("enum_type", &["OPEN", "CLOSED"]),
     ("repeated_field_encoding", &["PACKED", "EXPANDED"]),
@@ -54,7 +54,7 @@ impl Features {
     }
 
     /// Returns the features of an inner declaration that has these options.
-    pub(super) fn with(mut self, options: &[Setting]) -> Features {
+    pub(super) fn with(mut self, options: &[ProtoOption]) -> Features {
         for (name, value) in settings(options) {
             match (name, value) {
                 ("field_presence", "EXPLICIT") => self.presence = Presence::Explicit,
@@ -91,7 +91,7 @@ impl Features {
 /// Refuses a feature whose effect on records is not known.
 pub(super) fn check(file: &File) -> Result<(), SchemaError> {
     for (name, value) in all_options(file).into_iter().flat_map(settings) {
-        let problem = match OBEYED.iter().find(|feature| feature.0 == name) {
+        let problem = match ENCODING_FEATURES.iter().find(|feature| feature.0 == name) {
             Some((_, values)) if !values.contains(&value) => format!("features.{name} is {value:?}; use one of {}", values.join(", ")),
             None if !IGNORED.contains(&name) && !name.starts_with('[') => format!("editions 2023 and 2024 have no feature {name}"),
             _ => continue,
@@ -102,7 +102,7 @@ pub(super) fn check(file: &File) -> Result<(), SchemaError> {
 }
 
 /// Returns the features in `options` and their values. Language features start with a bracket.
-fn settings(options: &[Setting]) -> Vec<(&str, &str)> {
+fn settings(options: &[ProtoOption]) -> Vec<(&str, &str)> {
     fn text(value: &Value) -> &str {
         value.literal().unwrap_or_default()
     }
@@ -118,8 +118,8 @@ fn settings(options: &[Setting]) -> Vec<(&str, &str)> {
 }
 
 /// Returns the options of the file and of each of its types and fields.
-fn all_options(file: &File) -> Vec<&[Setting]> {
-    fn collect<'a>(messages: &'a [Message], enums: &'a [Enum], extends: &'a [Extend], all: &mut Vec<&'a [Setting]>) {
+fn all_options(file: &File) -> Vec<&[ProtoOption]> {
+    fn collect<'a>(messages: &'a [Message], enums: &'a [Enum], extends: &'a [Extend], all: &mut Vec<&'a [ProtoOption]>) {
         all.extend(enums.iter().map(|enumeration| &enumeration.options[..]));
         all.extend(extends.iter().flat_map(|extend| &extend.fields).map(|field| &field.options[..]));
         for message in messages {

@@ -30,9 +30,9 @@ pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direc
 /// Reports field and enum numbers that `protoc` would reject.
 pub(crate) fn within(schema: &dyn Schema, report: &mut Report) -> Result<(), SchemaError> {
     for file in files(schema) {
-        file.enums.iter().try_for_each(|enumeration| doubled_constants(enumeration, report))?;
+        file.enums.iter().try_for_each(|enumeration| duplicate_constants(enumeration, report))?;
         for message in all_messages(file) {
-            message.enums.iter().try_for_each(|enumeration| doubled_constants(enumeration, report))?;
+            message.enums.iter().try_for_each(|enumeration| duplicate_constants(enumeration, report))?;
             let mut names = HashMap::new();
             for (Field { name, number, .. }, _) in message.all_fields() {
                 let place = report.name(&message.name, name)?;
@@ -57,7 +57,7 @@ fn collect_tags(messages: &[Message], outer: &str, report: &mut Report) -> Resul
         let owner = report.name(outer, &message.name)?;
         for (field, _) in message.all_fields() {
             let name = report.name(&owner, &field.name)?;
-            report.tag(&name, super::tags::among(&field.options, Entity::Field));
+            report.tag(&name, super::tags::tags_in(&field.options, Entity::Field));
         }
         collect_tags(&message.messages, &owner, report)?;
     }
@@ -74,7 +74,7 @@ fn all_messages(file: &File) -> impl Iterator<Item = &Message> {
     std::iter::from_fn(move || waiting.pop_front().inspect(|&message| waiting.extend(&message.messages)))
 }
 
-fn doubled_constants(enumeration: &Enum, report: &mut Report) -> Result<(), SchemaError> {
+fn duplicate_constants(enumeration: &Enum, report: &mut Report) -> Result<(), SchemaError> {
     if flag(&enumeration.options, "allow_alias") == Some(true) {
         return Ok(());
     }

@@ -34,7 +34,7 @@ use prost_reflect::FileDescriptor;
 pub use self::built_in::is_built_in;
 use self::compare::Side;
 use self::names::Names;
-use self::printer::Show;
+use self::printer::PrintMode;
 use self::tree::{Budget, File};
 use crate::compatibility::Policy;
 use crate::model::{Codec, CodecOptions, Dependency, Incompatibility, Schema, SchemaError, SchemaType, Strictness};
@@ -46,7 +46,7 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
     for Dependency { name, text } in dependencies {
         imported.push((name.clone(), read(text, &mut budget).map_err(|error| error.within(&format!("in the reference {name:?}")))?));
     }
-    let schema = ProtobufSchema { canonical: printer::print(&file, Show::Everything)?, file, dependencies: imported };
+    let schema = ProtobufSchema { canonical: printer::print(&file, PrintMode::Everything)?, file, dependencies: imported };
     if strictness == Strictness::New {
         schema.normalized()?;
         // A registry stores this text and must be able to read it again.
@@ -60,7 +60,7 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
 pub fn descriptor_text(file: &FileDescriptor) -> Result<String, SchemaError> {
     let mut file = descriptor::read(&file.encode_to_vec(), &mut Budget::default())?;
     descriptor::drop_default_json_names(&mut file.messages, &mut file.extends);
-    printer::print(&file, Show::Everything)
+    printer::print(&file, PrintMode::Everything)
 }
 
 /// Returns the paths that a schema imports, each once. The built-in ones are among them.
@@ -128,14 +128,14 @@ impl Schema for ProtobufSchema {
     }
 
     fn normalized(&self) -> Result<String, SchemaError> {
-        let text = printer::print(&normalize::normalize(&self.file, &self.names())?, Show::Everything)?;
+        let text = printer::print(&normalize::normalize(&self.file, &self.names())?, PrintMode::Everything)?;
         parser::parse(&text, &mut Budget::default()).map_err(|error| error.within("in the normalized text"))?;
         Ok(text)
     }
 
     fn formatted(&self, format: &str) -> Result<String, SchemaError> {
         match format.to_ascii_lowercase().as_str() {
-            "ignore_extensions" => printer::print(&self.file, Show::NoExtensions),
+            "ignore_extensions" => printer::print(&self.file, PrintMode::NoExtensions),
             "serialized" => {
                 let known = self.importable().into_iter().map(|(path, _)| path).collect();
                 Ok(STANDARD.encode(descriptor::write(&self.file, &self.names(), &known)))

@@ -11,7 +11,7 @@ use crate::limits::DEPTH;
 use crate::model::SchemaError;
 
 /// The maximum number of segments in a full name: the nesting limit plus a third for the package.
-const PARTS: usize = DEPTH + DEPTH / 3;
+const MAX_SEGMENTS: usize = DEPTH + DEPTH / 3;
 /// How many bytes of a repeated name are charged to the budget as one declaration.
 const BYTES_OF_DECLARATION: usize = 64;
 
@@ -38,8 +38,8 @@ fn check_scope(parts: usize, messages: &[Message], enums: &[Enum], extends: &[Ex
 /// Checks a name, and returns the number of segments in its full name.
 fn check_name(name: &str, outer_parts: usize, budget: &mut Budget) -> Result<usize, SchemaError> {
     let dots = name.matches('.').count();
-    if outer_parts + dots >= PARTS {
-        return Err(SchemaError::TooLarge(format!("the full name of {:?} has more than {PARTS} parts", format!("{name:.40}"))));
+    if outer_parts + dots >= MAX_SEGMENTS {
+        return Err(SchemaError::TooLarge(format!("the full name of {:?} has more than {MAX_SEGMENTS} parts", format!("{name:.40}"))));
     }
     budget.spend(dots).map(|()| outer_parts + dots + 1)
 }

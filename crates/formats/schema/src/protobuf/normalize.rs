@@ -11,7 +11,7 @@ use ottla_wire::internal::SharedSort;
 
 use super::names::{Names, Scope};
 use super::number;
-use super::tree::{Enum, Extend, Extensions, Field, File, Group, Label, Message, Setting, Span, Syntax, Type, Value, scalar_number};
+use super::tree::{Enum, Extend, Extensions, Field, File, Group, Label, Message, ProtoOption, Span, Syntax, Type, Value, scalar_number};
 use crate::limits::TEXT_BYTES;
 use crate::model::SchemaError;
 
@@ -44,12 +44,12 @@ pub(super) fn normalize(file: &File, names: &Names<'_>) -> Outcome<File> {
 
 /// A field of an option, with the scope in which its type name is resolved.
 #[derive(Clone, Copy)]
-struct Declared<'a> {
+struct OptionField<'a> {
     field: &'a Field,
     scope: Scope,
 }
 
-impl Declared<'_> {
+impl OptionField<'_> {
     fn is_singular(&self) -> bool {
         self.field.label != Some(Label::Repeated) && self.field.kind.name().is_some()
     }
@@ -171,11 +171,11 @@ impl<'a> Normalizer<'a> {
         Ok(())
     }
 
-    fn options(&mut self, scope: Scope, options: &mut Vec<Setting>) -> Outcome {
-        let mut by_name: IndexMap<String, Vec<Setting>> = IndexMap::new();
+    fn options(&mut self, scope: Scope, options: &mut Vec<ProtoOption>) -> Outcome {
+        let mut by_name: IndexMap<String, Vec<ProtoOption>> = IndexMap::new();
         for mut option in take(options) {
             if let Some(found) = self.names.find_extension(scope, &option.name).filter(|_| option.custom) {
-                option = Setting { name: self.full_name(found)?, custom: true, value: option.value.into_aggregate() };
+                option = ProtoOption { name: self.full_name(found)?, custom: true, value: option.value.into_aggregate() };
             }
             by_name.entry(option.name.clone()).or_default().push(option);
         }
@@ -184,7 +184,7 @@ impl<'a> Normalizer<'a> {
             match self.extension(Scope::ROOT, &name).filter(|declared| same.len() > 1 && declared.is_singular()) {
                 Some(field) => {
                     let values = same.into_iter().map(|option| option.value).collect();
-                    options.push(Setting { name, custom: true, value: self.merge(scope, field, values) });
+                    options.push(ProtoOption { name, custom: true, value: self.merge(scope, field, values) });
                 }
                 None => options.extend(same),
             }
@@ -193,7 +193,7 @@ impl<'a> Normalizer<'a> {
     }
 
     /// Merges repeated assignments to a singular field: the last wins, but messages are merged.
-    fn merge(&mut self, scope: Scope, field: Declared<'a>, mut values: Vec<Value>) -> Value {
+    fn merge(&mut self, scope: Scope, field: OptionField<'a>, mut values: Vec<Value>) -> Value {
         let replaced = values.iter().rposition(|value| !matches!(value, Value::Map(_)));
         if let Some(last) = replaced.filter(|last| last + 1 == values.len()) {
             return values.swap_remove(last);
@@ -210,14 +210,14 @@ impl<'a> Normalizer<'a> {
         Value::Map(merged)
     }
 
-    fn extension(&self, scope: Scope, name: &str) -> Option<Declared<'a>> {
+    fn extension(&self, scope: Scope, name: &str) -> Option<OptionField<'a>> {
         let found = self.names.find_extension(scope, name)?;
-        Some(Declared { field: self.names.node(found).extension?, scope: self.names.outer(found) })
+        Some(OptionField { field: self.names.node(found).extension?, scope: self.names.outer(found) })
     }
 
     /// Returns the field with this key in the message that is the type of `outer`. A key in brackets
     /// names an extension, as seen from the `scope` of the option.
-    fn field_of(&mut self, scope: Scope, outer: Declared<'a>, key: &str) -> Option<Declared<'a>> {
+    fn field_of(&mut self, scope: Scope, outer: OptionField<'a>, key: &str) -> Option<OptionField<'a>> {
         if let Some(name) = key.strip_prefix('[').and_then(|key| key.strip_suffix(']')) {
             return self.extension(scope, name);
         }
@@ -225,7 +225,7 @@ impl<'a> Normalizer<'a> {
         let message = self.names.message(found)?;
         let index = || message.all_fields().map(|(field, _)| (field.name.as_str(), field)).collect();
         let field = *self.fields_by_name.entry(found).or_insert_with(index).get(key)?;
-        Some(Declared { field, scope: found })
+        Some(OptionField { field, scope: found })
     }
 
     /// Normalizes what follows an option's `=`, where a list of one stays a list.

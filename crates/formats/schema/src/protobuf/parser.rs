@@ -10,7 +10,7 @@ use indexmap::map::Entry;
 
 use super::scanner::Scanner;
 use super::tree::{
-    Budget, Constant, Enum, Extend, Extensions, Field, File, Group, Label, MAX_NUMBER, Message, Method, Oneof, Payload, Service, Setting,
+    Budget, Constant, Enum, Extend, Extensions, Field, File, Group, Label, MAX_NUMBER, Message, Method, Oneof, Payload, Service, ProtoOption,
     Span, Syntax, Type, Value, Visibility,
 };
 use crate::limits::DEPTH;
@@ -373,13 +373,13 @@ impl<'a> Parser<'a> {
         Ok(Payload { stream, name })
     }
 
-    fn option_statement(&mut self) -> Parsed<Setting> {
+    fn option_statement(&mut self) -> Parsed<ProtoOption> {
         let option = self.option('=', 1)?;
         self.input.expect(';')?;
         Ok(option)
     }
 
-    fn bracketed_options(&mut self) -> Parsed<Vec<Setting>> {
+    fn bracketed_options(&mut self) -> Parsed<Vec<ProtoOption>> {
         let mut options = Vec::new();
         if self.input.take('[')? {
             while options.is_empty() || self.input.take(',')? {
@@ -390,7 +390,7 @@ impl<'a> Parser<'a> {
         Ok(options)
     }
 
-    fn option(&mut self, separator: char, depth: usize) -> Parsed<Setting> {
+    fn option(&mut self, separator: char, depth: usize) -> Parsed<ProtoOption> {
         let (name, custom) = self.option_name()?;
         let mut members = Vec::new();
         while self.input.take('.')? {
@@ -407,9 +407,9 @@ impl<'a> Parser<'a> {
         }
         let mut value = self.value(depth + members.len())?;
         for (name, custom) in members.into_iter().rev() {
-            value = Value::Member(Box::new(Setting { name, custom, value }));
+            value = Value::Member(Box::new(ProtoOption { name, custom, value }));
         }
-        Ok(Setting { name, custom, value })
+        Ok(ProtoOption { name, custom, value })
     }
 
     /// Returns a name, and whether it stands in parentheses.
@@ -464,7 +464,7 @@ impl<'a> Parser<'a> {
 }
 
 /// Adds an entry to an option's message. The values of a key that comes again make a list.
-fn add_entry(map: &mut IndexMap<String, Value>, entry: Setting) {
+fn add_entry(map: &mut IndexMap<String, Value>, entry: ProtoOption) {
     let value = entry.value.into_aggregate();
     match map.entry(entry.name) {
         Entry::Vacant(vacant) => drop(vacant.insert(value)),

@@ -3,19 +3,19 @@
 
 use super::scanner::ESCAPES;
 use super::tree::{
-    Enum, Extend, Field, File, Group, Label, MAX_NUMBER, Message, Oneof, Payload, Service, Setting, Span, Value, Visibility,
+    Enum, Extend, Field, File, Group, Label, MAX_NUMBER, Message, Oneof, Payload, Service, ProtoOption, Span, Value, Visibility,
 };
 use crate::limits::TEXT_BYTES;
 use crate::model::SchemaError;
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Show {
+pub(super) enum PrintMode {
     Everything,
     /// Omit extensions, extension ranges, and custom options other than Confluent's.
     NoExtensions,
 }
 
-pub(super) fn print(file: &File, show: Show) -> Result<String, SchemaError> {
+pub(super) fn print(file: &File, show: PrintMode) -> Result<String, SchemaError> {
     let mut printer = Printer { text: String::new(), indent: 0, show, has_edition: file.has_edition() };
     printer.file(file);
     if printer.is_full() {
@@ -27,7 +27,7 @@ pub(super) fn print(file: &File, show: Show) -> Result<String, SchemaError> {
 struct Printer {
     text: String,
     indent: usize,
-    show: Show,
+    show: PrintMode,
     has_edition: bool,
 }
 
@@ -61,8 +61,8 @@ impl Printer {
         self.indent -= 1;
     }
 
-    fn shown<'a>(&self, options: &'a [Setting]) -> Vec<&'a Setting> {
-        options.iter().filter(|option| self.show == Show::Everything || !option.custom || option.name.starts_with("confluent.")).collect()
+    fn shown<'a>(&self, options: &'a [ProtoOption]) -> Vec<&'a ProtoOption> {
+        options.iter().filter(|option| self.show == PrintMode::Everything || !option.custom || option.name.starts_with("confluent.")).collect()
     }
 
     fn file(&mut self, file: &File) {
@@ -81,7 +81,7 @@ impl Printer {
         options.iter().for_each(|option| self.option_statement(option));
         self.section(!file.messages.is_empty() || !file.enums.is_empty());
         self.types(&file.messages, &file.enums);
-        if self.show == Show::Everything {
+        if self.show == PrintMode::Everything {
             self.section(!file.extends.is_empty());
             file.extends.iter().for_each(|extend| self.extend(extend));
         }
@@ -108,7 +108,7 @@ impl Printer {
         self.indented(&message.fields, Printer::field);
         self.indented(&message.oneofs, Printer::oneof);
         self.indented(&message.groups, Printer::group);
-        if self.show == Show::Everything {
+        if self.show == PrintMode::Everything {
             self.indented(&message.extensions, |printer, extensions| {
                 printer.spans("extensions ", &extensions.spans);
                 printer.end_with_options(printer.shown(&extensions.options));
@@ -208,17 +208,17 @@ impl Printer {
         self.put(&["}\n"]);
     }
 
-    fn option_statements(&mut self, options: &[Setting]) {
+    fn option_statements(&mut self, options: &[ProtoOption]) {
         self.indented(&self.shown(options), |printer, option| printer.option_statement(option));
     }
 
-    fn option_statement(&mut self, option: &Setting) {
+    fn option_statement(&mut self, option: &ProtoOption) {
         self.put(&["option "]);
         self.option(option);
         self.put(&[";\n"]);
     }
 
-    fn end_with_options(&mut self, options: Vec<&Setting>) {
+    fn end_with_options(&mut self, options: Vec<&ProtoOption>) {
         if !options.is_empty() {
             self.put(&[" "]);
             self.bracketed(&options, |printer, option| printer.option(option));
@@ -249,7 +249,7 @@ impl Printer {
         self.put(&[close]);
     }
 
-    fn option(&mut self, option: &Setting) {
+    fn option(&mut self, option: &ProtoOption) {
         let (open, close) = if option.custom { ("(", ")") } else { ("", "") };
         self.put(&[open, &option.name, close, if matches!(option.value, Value::Member(_)) { "." } else { " = " }]);
         match &option.value {

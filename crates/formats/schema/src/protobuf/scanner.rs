@@ -4,7 +4,7 @@
 //! `_`, `-` and `.`, a leading zero does not make a field's number octal, and the escapes of a
 //! string stand for characters and not for bytes.
 
-use super::tree::NAME_BYTES;
+use super::tree::MAX_NAME_BYTES;
 use crate::model::SchemaError;
 
 #[derive(Clone)]
@@ -74,8 +74,8 @@ impl<'a> Scanner<'a> {
         if len == 0 {
             return Err(self.expected("a word"));
         }
-        if len > NAME_BYTES {
-            return Err(SchemaError::TooLarge(format!("the word at {} has {len} bytes, and the limit is {NAME_BYTES}", self.place())));
+        if len > MAX_NAME_BYTES {
+            return Err(SchemaError::TooLarge(format!("the word at {} has {len} bytes, and the limit is {MAX_NAME_BYTES}", self.place())));
         }
         let (word, rest) = self.rest.split_at(len);
         self.rest = rest;

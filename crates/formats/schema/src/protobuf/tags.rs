@@ -10,10 +10,10 @@ use ottla_wire::internal::java::hash::sort_as_map;
 
 use super::ProtobufSchema;
 use super::normalize::{by_key, distinct_items};
-use super::printer::{self, Show};
-use super::tree::{Field, Message, Setting, Value};
+use super::printer::{self, PrintMode};
+use super::tree::{Field, Message, ProtoOption, Value};
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, Found, concrete};
+use crate::tags::{Edit, Entity, TagCollector, concrete};
 
 /// The member of the option that lists the tags.
 const TAGS: &str = "tags";
@@ -25,21 +25,21 @@ fn meta_option(entity: Entity) -> &'static str {
     }
 }
 
-fn plain_name(option: &Setting) -> &str {
+fn plain_name(option: &ProtoOption) -> &str {
     option.name.strip_prefix('.').unwrap_or(&option.name)
 }
 
-pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Result<(), SchemaError> {
+pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Result<(), SchemaError> {
     find_in(&concrete::<ProtobufSchema>(schema)?.file.messages, &mut Vec::new(), found)
 }
 
 /// `outer` holds the names of the enclosing messages.
-fn find_in<'a>(messages: &'a [Message], outer: &mut Vec<&'a str>, found: &mut Found) -> Result<(), SchemaError> {
+fn find_in<'a>(messages: &'a [Message], outer: &mut Vec<&'a str>, found: &mut TagCollector) -> Result<(), SchemaError> {
     for message in messages {
         outer.push(&message.name);
-        found.add(Entity::Record, || outer.join("."), among(&message.options, Entity::Record))?;
+        found.add(Entity::Record, || outer.join("."), tags_in(&message.options, Entity::Record))?;
         for field in message.oneofs.iter().flat_map(|oneof| &oneof.fields).chain(&message.fields) {
-            found.add(Entity::Field, || format!("{}.{}", outer.join("."), field.name), among(&field.options, Entity::Field))?;
+            found.add(Entity::Field, || format!("{}.{}", outer.join("."), field.name), tags_in(&field.options, Entity::Field))?;
         }
         find_in(&message.messages, outer, found)?;
         outer.pop();
@@ -47,21 +47,21 @@ fn find_in<'a>(messages: &'a [Message], outer: &mut Vec<&'a str>, found: &mut Fo
     Ok(())
 }
 
-pub(super) fn among(options: &[Setting], entity: Entity) -> IndexSet<String> {
+pub(super) fn tags_in(options: &[ProtoOption], entity: Entity) -> IndexSet<String> {
     let metas = options.iter().filter(|option| plain_name(option) == meta_option(entity));
     let lists = by_key(metas.map(|option| option.value.clone().into_aggregate()).collect()).swap_remove(TAGS).unwrap_or_default();
     lists.into_iter().flat_map(Value::into_items).filter_map(|tag| tag.literal().map(str::to_owned)).collect()
 }
 
 /// An edit, and what remains of its path.
-type Rest<'a> = (&'a Edit<'a>, &'a str);
+type PendingEdit<'a> = (&'a Edit<'a>, &'a str);
 
 pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, SchemaError> {
     let mut file = concrete::<ProtobufSchema>(schema)?.file.clone();
     let mut pending = Pending::of(edits.iter().map(|edit| (edit, edit.path)));
     pending.edit_messages(&mut file.messages)?;
     pending.finish()?;
-    printer::print(&file, Show::Everything)
+    printer::print(&file, PrintMode::Everything)
 }
 
 /// The edits below one message or file, by the next name of their paths.
@@ -69,11 +69,11 @@ struct Pending<'a> {
     /// The edits whose path ends at a message. `fields` has those that end at a field.
     records: IndexMap<&'a str, &'a Edit<'a>>,
     fields: IndexMap<&'a str, &'a Edit<'a>>,
-    below: IndexMap<&'a str, Vec<Rest<'a>>>,
+    below: IndexMap<&'a str, Vec<PendingEdit<'a>>>,
 }
 
 impl<'a> Pending<'a> {
-    fn of(edits: impl IntoIterator<Item = Rest<'a>>) -> Pending<'a> {
+    fn of(edits: impl IntoIterator<Item = PendingEdit<'a>>) -> Pending<'a> {
         let mut pending = Pending { records: IndexMap::new(), fields: IndexMap::new(), below: IndexMap::new() };
         for (edit, path) in edits {
             match path.split_once('.') {
@@ -128,13 +128,13 @@ fn edit_field<const N: usize>(field: &mut Field, scopes: [&mut Pending<'_>; N]) 
 
 /// Confluent's registry rewrites all options of the entity, and the text decides the schema's GUID.
 /// So here too they become aggregates, those of one name are joined, and a Java map orders them.
-fn edit_options(options: &mut Vec<Setting>, edit: &Edit<'_>) {
+fn edit_options(options: &mut Vec<ProtoOption>, edit: &Edit<'_>) {
     let meta = meta_option(edit.entity);
     if !edit.added.is_empty() {
         let tags = Value::List(edit.added.iter().map(|tag| Value::Text((*tag).to_owned())).collect());
-        options.push(Setting { name: meta.to_owned(), custom: true, value: Value::Map(IndexMap::from([(TAGS.to_owned(), tags)])) });
+        options.push(ProtoOption { name: meta.to_owned(), custom: true, value: Value::Map(IndexMap::from([(TAGS.to_owned(), tags)])) });
     }
-    let mut by_name: IndexMap<String, Vec<Setting>> = IndexMap::new();
+    let mut by_name: IndexMap<String, Vec<ProtoOption>> = IndexMap::new();
     for option in take(options) {
         by_name.entry(plain_name(&option).to_owned()).or_default().push(option);
     }
@@ -152,14 +152,14 @@ fn edit_options(options: &mut Vec<Setting>, edit: &Edit<'_>) {
 
 /// Merges options of the same name into one aggregate. If a member repeats, merging would need its
 /// type, so the options are left unchanged unless `repeats_are_lists`.
-fn join(mut same: Vec<Setting>, repeats_are_lists: bool) -> Vec<Setting> {
+fn join(mut same: Vec<ProtoOption>, repeats_are_lists: bool) -> Vec<ProtoOption> {
     let values: Vec<Value> = same.iter().map(|option| option.value.clone().into_aggregate()).collect();
     let mut seen = HashSet::new();
     let can_join =
         values.iter().all(|value| matches!(value, Value::Map(map) if repeats_are_lists || map.keys().all(|key| seen.insert(key))));
     let Some(last) = same.pop_if(|last| last.custom && can_join) else { return same };
     let member = |mut values: Vec<Value>| if values.len() == 1 { values.remove(0) } else { Value::List(distinct_items(values)) };
-    vec![Setting { value: Value::Map(by_key(values).into_iter().map(|(key, values)| (key, member(values))).collect()), ..last }]
+    vec![ProtoOption { value: Value::Map(by_key(values).into_iter().map(|(key, values)| (key, member(values))).collect()), ..last }]
 }
 
 /// Returns whether anything remains of the option.

@@ -9,9 +9,9 @@ use crate::model::SchemaError;
 
 /// The highest number of a field, for which a range says `max`.
 pub(super) const MAX_NUMBER: i32 = (1 << 29) - 1;
-pub(super) const NAME_BYTES: usize = 1024;
+pub(super) const MAX_NAME_BYTES: usize = 1024;
 /// The maximum number of declarations and option values in a schema and its dependencies.
-const ELEMENTS: usize = 500_000;
+const MAX_ELEMENTS: usize = 500_000;
 
 /// Counts the elements of trees while they grow, because a few bytes of input make a large node.
 #[derive(Default)]
@@ -20,8 +20,8 @@ pub(super) struct Budget(usize);
 impl Budget {
     pub(super) fn spend(&mut self, elements: usize) -> Result<(), SchemaError> {
         self.0 = self.0.saturating_add(elements);
-        if self.0 > ELEMENTS {
-            return Err(SchemaError::TooLarge(format!("the schema and its references have more than {ELEMENTS} declarations and values")));
+        if self.0 > MAX_ELEMENTS {
+            return Err(SchemaError::TooLarge(format!("the schema and its references have more than {MAX_ELEMENTS} declarations and values")));
         }
         Ok(())
     }
@@ -37,7 +37,7 @@ pub(super) struct File {
     pub(super) weak_imports: Vec<String>,
     /// The imports of edition 2024 that only options may use.
     pub(super) option_imports: Vec<String>,
-    pub(super) options: Vec<Setting>,
+    pub(super) options: Vec<ProtoOption>,
     pub(super) messages: Vec<Message>,
     pub(super) enums: Vec<Enum>,
     pub(super) extends: Vec<Extend>,
@@ -108,7 +108,7 @@ pub(super) struct Message {
     pub(super) name: String,
     pub(super) visibility: Option<Visibility>,
     pub(super) reserved: Vec<Vec<Span>>,
-    pub(super) options: Vec<Setting>,
+    pub(super) options: Vec<ProtoOption>,
     /// The fields that are in no oneof.
     pub(super) fields: Vec<Field>,
     pub(super) oneofs: Vec<Oneof>,
@@ -144,7 +144,7 @@ pub(super) struct Field {
     pub(super) number: i32,
     pub(super) default: Option<String>,
     pub(super) json_name: Option<String>,
-    pub(super) options: Vec<Setting>,
+    pub(super) options: Vec<ProtoOption>,
     /// Whether this is a group's field. In source text, only a [`Group`] can express that.
     pub(super) is_group: bool,
 }
@@ -160,16 +160,16 @@ impl Field {
     }
 
     /// Returns `default` and `json_name`, which a text writes as if they were options.
-    pub(super) fn pseudo_options(&self) -> Vec<Setting> {
+    pub(super) fn pseudo_options(&self) -> Vec<ProtoOption> {
         let default = self.default.clone().map(|text| {
             let value = match self.kind.name().and_then(|name| name.rsplit('.').next()) {
                 Some("string") => Value::Text(text),
                 Some(name) if name != "bool" && scalar_number(name).is_some() => Value::Number(text),
                 _ => Value::Word(text),
             };
-            Setting::standard("default", value)
+            ProtoOption::standard("default", value)
         });
-        default.into_iter().chain(self.json_name.clone().map(|name| Setting::standard("json_name", Value::Text(name)))).collect()
+        default.into_iter().chain(self.json_name.clone().map(|name| ProtoOption::standard("json_name", Value::Text(name)))).collect()
     }
 }
 
@@ -248,7 +248,7 @@ pub(super) fn scalar_number(name: &str) -> Option<i32> {
 #[derive(Clone, Default)]
 pub(super) struct Oneof {
     pub(super) name: String,
-    pub(super) options: Vec<Setting>,
+    pub(super) options: Vec<ProtoOption>,
     pub(super) fields: Vec<Field>,
     pub(super) groups: Vec<Group>,
 }
@@ -295,7 +295,7 @@ impl Span {
 #[derive(Clone)]
 pub(super) struct Extensions {
     pub(super) spans: Vec<Span>,
-    pub(super) options: Vec<Setting>,
+    pub(super) options: Vec<ProtoOption>,
 }
 
 #[derive(Clone)]
@@ -309,7 +309,7 @@ pub(super) struct Enum {
     pub(super) name: String,
     pub(super) visibility: Option<Visibility>,
     pub(super) reserved: Vec<Vec<Span>>,
-    pub(super) options: Vec<Setting>,
+    pub(super) options: Vec<ProtoOption>,
     pub(super) constants: Vec<Constant>,
 }
 
@@ -317,13 +317,13 @@ pub(super) struct Enum {
 pub(super) struct Constant {
     pub(super) name: String,
     pub(super) number: i32,
-    pub(super) options: Vec<Setting>,
+    pub(super) options: Vec<ProtoOption>,
 }
 
 #[derive(Clone, Default)]
 pub(super) struct Service {
     pub(super) name: String,
-    pub(super) options: Vec<Setting>,
+    pub(super) options: Vec<ProtoOption>,
     pub(super) methods: Vec<Method>,
 }
 
@@ -332,7 +332,7 @@ pub(super) struct Method {
     pub(super) name: String,
     pub(super) request: Payload,
     pub(super) response: Payload,
-    pub(super) options: Vec<Setting>,
+    pub(super) options: Vec<ProtoOption>,
 }
 
 #[derive(Clone)]
@@ -342,21 +342,21 @@ pub(super) struct Payload {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Setting {
+pub(super) struct ProtoOption {
     pub(super) name: String,
     /// Whether the name stands in parentheses.
     pub(super) custom: bool,
     pub(super) value: Value,
 }
 
-impl Setting {
-    pub(super) fn standard(name: &str, value: Value) -> Setting {
-        Setting { name: name.to_owned(), custom: false, value }
+impl ProtoOption {
+    pub(super) fn standard(name: &str, value: Value) -> ProtoOption {
+        ProtoOption { name: name.to_owned(), custom: false, value }
     }
 }
 
 /// Returns the last value of a boolean option.
-pub(super) fn flag(options: &[Setting], name: &str) -> Option<bool> {
+pub(super) fn flag(options: &[ProtoOption], name: &str) -> Option<bool> {
     options.iter().rfind(|option| option.name == name).map(|option| option.value.is_true())
 }
 
@@ -369,7 +369,7 @@ pub(super) enum Value {
     Map(IndexMap<String, Value>),
     List(Vec<Value>),
     /// The `b = 1` of `(a).b = 1`.
-    Member(Box<Setting>),
+    Member(Box<ProtoOption>),
 }
 
 impl Value {

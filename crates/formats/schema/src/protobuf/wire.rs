@@ -129,14 +129,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_ends_at_its_own_end() {
+    fn a_group_ends_at_its_matching_end_tag() {
         let mut bytes = &[0x13, 0x13, 0x0a, 1, 0x14, 0x14, 0x14, 8, 1][..];
         assert_eq!(Raw::read_field(&mut bytes), Ok((2, Raw::Group(&[0x13, 0x0a, 1, 0x14, 0x14][..]))));
         assert_eq!(bytes, [8, 1]);
     }
 
     #[test]
-    fn damaged_fields_are_told_apart() {
+    fn malformed_fields_have_distinct_errors() {
         for (mut bytes, expected) in [
             (&[0x13, 8, 1][..], Malformed::Truncated),
             (&[0x13; 100_000], Malformed::Truncated),

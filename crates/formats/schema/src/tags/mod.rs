@@ -62,12 +62,12 @@ impl Tagged {
 
 /// Collects tagged entities under a size limit, because full paths can outgrow the schema.
 #[derive(Default)]
-pub(crate) struct Found {
+pub(crate) struct TagCollector {
     list: Vec<Tagged>,
     path_bytes: usize,
 }
 
-impl Found {
+impl TagCollector {
     /// Notes an entity if it has tags.
     pub(crate) fn add(&mut self, entity: Entity, path: impl FnOnce() -> String, tags: IndexSet<String>) -> Result<(), SchemaError> {
         if tags.is_empty() {

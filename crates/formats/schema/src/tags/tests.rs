@@ -70,7 +70,7 @@ fn tags_that_are_not_a_list_are_not_overwritten() {
 }
 
 #[test]
-fn protobuf_tags_join_the_options_that_are_there() {
+fn protobuf_tags_merge_into_existing_options() {
     let schema = parse(
         Protobuf,
         r#"syntax = "proto3"; package p; message Order {
@@ -103,7 +103,7 @@ fn other_protobuf_options_keep_their_meaning() {
 }
 
 #[test]
-fn a_json_path_counts_members_by_kind_and_content() {
+fn json_tag_paths_number_members_by_kind_and_content() {
     let object = |name: &str| json!({"type": "object", "properties": {name: {"type": "string"}}});
     let conditional = json!({"properties": {"c": {}}, "if": object("i"), "else": object("e")});
     let schema = json!({
@@ -181,7 +181,7 @@ fn json_schemas() -> impl Strategy<Value = (Value, Value)> {
 
 proptest! {
     #[test]
-    fn the_tags_that_a_search_finds_restore_the_schema((mut with, mut without) in json_schemas(), is_modern: bool) {
+    fn reapplying_found_tags_restores_the_schema((mut with, mut without) in json_schemas(), is_modern: bool) {
         for schema in [&mut with, &mut without].into_iter().filter(|_| is_modern) {
             schema["$schema"] = "https://json-schema.org/draft/2020-12/schema".into();
         }

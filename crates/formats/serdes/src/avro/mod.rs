@@ -10,7 +10,7 @@ use apache_avro::error::Details;
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::writer::datum::GenericDatumWriter;
 use ottla_schema::avro::types::Types;
-use ottla_schema::avro::{Resolver, Surplus, types_of};
+use ottla_schema::avro::{Resolver, ExtraFields, types_of};
 use ottla_schema::{Schema, SchemaType, Strictness, limits};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -48,7 +48,7 @@ impl OwnSchema {
 pub fn resolve_avro(writer: &str, reader: &str, data: &[u8]) -> Result<Vec<u8>> {
     let parse = |text| types(&*ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::Stored).map_err(invalid_schema)?);
     let mut out = Vec::new();
-    Resolver::new(&parse(writer)?, &parse(reader)?, Surplus::Drop).resolve(data, &mut out).map(|()| out).map_err(invalid_record)
+    Resolver::new(&parse(writer)?, &parse(reader)?, ExtraFields::Drop).resolve(data, &mut out).map(|()| out).map_err(invalid_record)
 }
 
 pub(crate) fn types(schema: &dyn Schema) -> Result<Arc<Types>> {

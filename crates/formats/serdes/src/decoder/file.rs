@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Once};
 
 use ottla_schema::avro::binary::drop_length;
-use ottla_schema::avro::types::{Types, simple};
-use ottla_schema::avro::{Resolver, Surplus, types_of};
+use ottla_schema::avro::types::{Types, strip_namespace};
+use ottla_schema::avro::{Resolver, ExtraFields, types_of};
 use ottla_schema::{CodecOptions, Schema, SchemaType};
 
 use super::Decoded;
@@ -98,15 +98,15 @@ impl FileReader {
         expect_type(schema.schema_type(), self.reader.schema_type)?;
         Ok(match (schema.schema_type(), &self.avro) {
             (SchemaType::Avro, Some(own)) => {
-                let resolver = Resolver::new(&avro::types(schema)?, own, Surplus::Drop);
-                if resolver.changes_nothing() { Writer::Alike } else { Writer::Avro(resolver) }
+                let resolver = Resolver::new(&avro::types(schema)?, own, ExtraFields::Drop);
+                if resolver.is_identity() { Writer::Alike } else { Writer::Avro(resolver) }
             }
             (SchemaType::Protobuf, _) => {
                 if schema.normalized().ok() != self.normalized {
                     notices.warn(&format!("schema {id} differs from the schema file, whose fields are matched with it by their numbers"));
                 }
                 let written = Messages::of(schema);
-                let places = places(&written, &self.reader.messages);
+                let places = map_messages(&written, &self.reader.messages);
                 Writer::Protobuf(written, places)
             }
             _ => Writer::Alike,
@@ -165,12 +165,12 @@ fn resolved(resolver: &Resolver, data: &[u8]) -> Result<Vec<u8>> {
 }
 
 /// Maps the writer's messages to the file's by full name, or else by unique simple name.
-fn places(written: &Messages, own: &Messages) -> HashMap<Vec<i32>, Vec<i32>> {
+fn map_messages(written: &Messages, own: &Messages) -> HashMap<Vec<i32>, Vec<i32>> {
     let (mut by_full_name, mut by_simple_name) = (HashMap::new(), HashMap::new());
     for (path, name) in &own.names {
         by_full_name.insert(name.as_str(), path);
-        by_simple_name.entry(simple(name)).and_modify(|only| *only = None).or_insert(Some(path));
+        by_simple_name.entry(strip_namespace(name)).and_modify(|only| *only = None).or_insert(Some(path));
     }
-    let place = |name: &str| by_full_name.get(name).copied().or_else(|| *by_simple_name.get(simple(name))?);
+    let place = |name: &str| by_full_name.get(name).copied().or_else(|| *by_simple_name.get(strip_namespace(name))?);
     written.names.iter().filter_map(|(path, name)| Some((path.clone(), place(name)?.clone()))).collect()
 }

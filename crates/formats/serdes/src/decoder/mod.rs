@@ -89,12 +89,12 @@ impl Decoder {
 
     fn framed<'a>(&self, headers: &'a [RecordHeader], bytes: &'a [u8]) -> Option<Framed<'a>> {
         let is_in_header = || headers.iter().any(|header| header.key == self.part.header().as_bytes());
-        if self.takes_for_long(bytes) && !is_in_header() { None } else { Framed::read(self.part, headers, bytes) }
+        if self.treats_as_long(bytes) && !is_in_header() { None } else { Framed::read(self.part, headers, bytes) }
     }
 
     /// Returns whether bytes that look framed are treated as a long instead. Every long from 2^24
     /// to 2^56 looks framed, so only an explicitly configured registry is consulted for them.
-    pub fn takes_for_long(&self, bytes: &[u8]) -> bool {
+    pub fn treats_as_long(&self, bytes: &[u8]) -> bool {
         bytes.len() == size_of::<i64>() && self.needed_registry().is_some_and(Registry::is_discovered)
     }
 

@@ -43,12 +43,12 @@ fn shown(decoder: &Decoder, after_id: &[u8]) -> String {
     decoded.map_or_else(|error| error.to_string(), |_| String::from_utf8(out).unwrap())
 }
 
-fn told(decoder: &Decoder) -> Vec<String> {
+fn warnings(decoder: &Decoder) -> Vec<String> {
     decoder.notices().take().into_iter().map(|notice| notice.text).collect()
 }
 
 #[test]
-fn a_bare_record_that_also_fits_after_five_bytes_is_read_whole() {
+fn an_unframed_record_that_looks_framed_is_read_whole() {
     let decoder = local(r#"{"type":"record","name":"R","fields":[{"name":"a","type":"long"},{"name":"s","type":"string"}]}"#);
     // The letter d also encodes the length 50, and 50 letters follow it.
     let note = format!("the d{}", "x".repeat(50));
@@ -63,13 +63,13 @@ fn a_bare_record_that_also_fits_after_five_bytes_is_read_whole() {
 fn avro_fields_are_matched_with_the_writers_by_name() {
     let decoder = checked(&record(&["credit", "new", "debit"]), Ok(&record(&["debit", "gone", "credit"])));
     assert_eq!(shown(&decoder, &[2, 10, 4]), r#"{"credit":2,"new":9,"debit":1}"#);
-    assert_eq!(told(&decoder), [""; 0]);
+    assert_eq!(warnings(&decoder), [""; 0]);
     assert_eq!(shown(&checked(r#""bytes""#, Ok(r#""string""#)), b"\x04hi"), r#""hi""#);
     assert_eq!(shown(&checked(r#""string""#, Ok(r#""bytes""#)), b"hi"), r#""hi""#);
 }
 
 #[test]
-fn a_record_that_the_file_cannot_hold_is_not_read_in_another_way() {
+fn an_incompatible_record_is_not_retried_as_unframed() {
     // The id and the value would also fit the file as a bare record.
     let six = record(&["a", "b", "c", "d", "e", "f"]);
     assert_eq!(shown(&checked(&six, Ok(r#""int""#)), &[2]), "schema 7: int cannot be read as R");
@@ -85,7 +85,7 @@ fn an_id_that_cannot_be_checked_is_mentioned_once() {
         (checked(r#""int""#, Err(SerdesError::Unavailable("down".to_owned()))), "had written them: down"),
     ] {
         assert_eq!([shown(&decoder, &[2]), shown(&decoder, &[4])], ["1", "2"]);
-        assert!(matches!(&told(&decoder)[..], [notice] if notice.contains(expected)), "{expected}");
+        assert!(matches!(&warnings(&decoder)[..], [notice] if notice.contains(expected)), "{expected}");
     }
 }
 
@@ -95,20 +95,20 @@ fn a_protobuf_message_is_found_in_the_file_by_its_name() {
     let decoder = checked(&format!("proto {refunded} {paid}"), Ok(&format!("proto package p; {paid} {refunded} message Lost {{}}")));
     assert_eq!([shown(&decoder, &[0, 8, 1]), shown(&decoder, &[2, 2, 8, 1])], [r#"{"paid":1}"#, r#"{"refunded":1}"#]);
     assert!(shown(&decoder, &[2, 4]).contains("the schema file has no message p.Lost"));
-    assert!(matches!(&told(&decoder)[..], [notice] if notice.starts_with("schema 7 differs from the schema file")));
+    assert!(matches!(&warnings(&decoder)[..], [notice] if notice.starts_with("schema 7 differs from the schema file")));
 }
 
 const NESTED: &str = "proto message A { int32 a = 1; string s = 2; message B { message C { message D { int32 d = 1; } } } }";
 
 #[test]
-fn a_record_without_a_path_is_the_first_message_and_a_possible_path_comes_first() {
+fn valid_message_indexes_win_and_missing_ones_mean_the_first_message() {
     let decoder = checked(NESTED, Ok(NESTED));
     assert_eq!(shown(&decoder, &[8, 0, 0, 0, 0, 8, 5]), r#"{"d":5}"#);
-    assert_eq!(told(&decoder), [""; 0]);
+    assert_eq!(warnings(&decoder), [""; 0]);
     // These bytes are also the path of four indexes, at which the schema has no message.
     assert_eq!(shown(&decoder, b"\x08\x02\x12\x02hj"), r#"{"a":2,"s":"hj"}"#);
     assert_eq!(shown(&decoder, b""), r#"{"a":0,"s":""}"#);
-    assert!(matches!(&told(&decoder)[..], [notice] if notice.contains("read as the first")));
+    assert!(matches!(&warnings(&decoder)[..], [notice] if notice.contains("read as the first")));
     assert!(shown(&decoder, &[2, 2, 8, 5]).contains("no message at"));
 }
 

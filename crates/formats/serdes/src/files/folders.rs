@@ -13,8 +13,8 @@ use ottla_wire::internal::SharedSort;
 use crate::error::{Result, SerdesError};
 
 /// The maximum number of directory entries that one recursive search lists.
-const SEARCHED_ENTRIES: usize = if cfg!(test) { 200 } else { 100_000 };
-const SEARCHED_BYTES: u64 = 256 << 20;
+const MAX_SEARCH_ENTRIES: usize = if cfg!(test) { 200 } else { 100_000 };
+const MAX_SEARCH_BYTES: u64 = 256 << 20;
 
 /// Returns the text of a file, in whatever encoding it was saved.
 pub(super) fn read_text(path: &Path) -> Result<String> {
@@ -44,7 +44,7 @@ pub(super) fn folder_of(path: &Path) -> Result<PathBuf> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
+pub(super) enum SearchDepth {
     Folders,
     Subfolders,
 }
@@ -67,7 +67,7 @@ impl Folders {
 
     /// Calls `visit` with each file that has this extension, its text, and where it was found.
     /// Builds leave copies around, so `visit` also gets a hash that all files of one text share.
-    pub(super) fn search(&self, wanted: &str, reach: Reach, mut visit: impl FnMut(PathBuf, &str, Reach, u64)) -> Result<(), String> {
+    pub(super) fn search(&self, wanted: &str, reach: SearchDepth, mut visit: impl FnMut(PathBuf, &str, SearchDepth, u64)) -> Result<(), String> {
         let (hasher, mut bytes) = (RandomState::new(), 0);
         for (path, found_in) in self.list(wanted, reach)? {
             // A broken file that nobody needs is not an error.
@@ -75,8 +75,8 @@ impl Folders {
                 continue;
             };
             bytes += size;
-            if bytes > SEARCHED_BYTES {
-                return Err(format!("the .{wanted} files to search have more than {SEARCHED_BYTES} bytes"));
+            if bytes > MAX_SEARCH_BYTES {
+                return Err(format!("the .{wanted} files to search have more than {MAX_SEARCH_BYTES} bytes"));
             }
             if let Ok(text) = read_text(&path) {
                 visit(path, &text, found_in, hasher.hash_one(&text));
@@ -86,19 +86,19 @@ impl Folders {
     }
 
     /// Lists files, nearest first. Skips linked folders, hidden folders and `node_modules`.
-    fn list(&self, wanted: &str, reach: Reach) -> Result<Vec<(PathBuf, Reach)>, String> {
-        let mut waiting: VecDeque<(PathBuf, Reach)> = self.roots.iter().map(|root| (root.clone(), Reach::Folders)).collect();
+    fn list(&self, wanted: &str, reach: SearchDepth) -> Result<Vec<(PathBuf, SearchDepth)>, String> {
+        let mut waiting: VecDeque<(PathBuf, SearchDepth)> = self.roots.iter().map(|root| (root.clone(), SearchDepth::Folders)).collect();
         let (mut files, mut entered, mut listed) = (Vec::new(), HashSet::new(), 0);
         while let Some((folder, found_in)) = waiting.pop_front() {
             if !entered.insert(folder.clone()) {
                 continue;
             }
-            let descends = reach == Reach::Subfolders && self.flat.as_ref() != Some(&folder);
+            let descends = reach == SearchDepth::Subfolders && self.flat.as_ref() != Some(&folder);
             let (mut here, mut below) = (Vec::new(), Vec::new());
             for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
                 listed += 1;
-                if reach == Reach::Subfolders && listed > SEARCHED_ENTRIES {
-                    return Err(format!("the folders to search have more than {SEARCHED_ENTRIES} entries"));
+                if reach == SearchDepth::Subfolders && listed > MAX_SEARCH_ENTRIES {
+                    return Err(format!("the folders to search have more than {MAX_SEARCH_ENTRIES} entries"));
                 }
                 let (path, name) = (entry.path(), entry.file_name());
                 if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
@@ -110,7 +110,7 @@ impl Folders {
             here.shared_sort();
             below.shared_sort();
             files.extend(here.into_iter().map(|path| (path, found_in)));
-            waiting.extend(below.into_iter().map(|path| (path, Reach::Subfolders)));
+            waiting.extend(below.into_iter().map(|path| (path, SearchDepth::Subfolders)));
         }
         Ok(files)
     }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use ottla_schema::json::links::{Link, Links, absolute_path};
 use percent_encoding::percent_decode_str;
 
-use super::folders::{Folders, Reach, read_text};
+use super::folders::{Folders, SearchDepth, read_text};
 
 /// How many of the last segments of a URL are tried as the path of a file.
 const URL_SEGMENTS: usize = 8;
@@ -21,7 +21,7 @@ pub(super) struct JsonFiles {
     /// The files with each `$id`, or why they cannot be searched. It is made when it is first needed.
     by_id: Option<Result<HashMap<String, Vec<PathBuf>>, String>>,
     /// The URL that each file without an `$id` was matched to.
-    taken_for: HashMap<PathBuf, String>,
+    assigned_urls: HashMap<PathBuf, String>,
 }
 
 impl JsonFiles {
@@ -54,10 +54,10 @@ impl JsonFiles {
             }
             Err(_) => {}
         }
-        let alike = similar.iter().find(|path| path.as_path() != referrer && is_same_page(self.id(path), uri)).cloned();
+        let alike = similar.iter().find(|path| path.as_path() != referrer && is_equivalent_url(self.id(path), uri)).cloned();
         match (spelled, unnamed) {
             (Some(path), _) => Ok(Some(path)),
-            (None, Some(path)) => self.take_for(path, uri).map(Some),
+            (None, Some(path)) => self.assign_url(path, uri).map(Some),
             (None, None) if alike.is_some() => Ok(alike),
             (None, None) => match similar.iter().find(|path| is_absolute(self.id(path))) {
                 Some(path) => Err(format!("but {} has the $id {}; correct the $id or the $ref", path.display(), self.id(path))),
@@ -83,9 +83,9 @@ impl JsonFiles {
         self.ids.entry(path.to_owned()).or_insert_with(|| read_text(path).map(|text| id_of(&text)).unwrap_or_default())
     }
 
-    fn take_for(&mut self, path: PathBuf, uri: &str) -> Result<PathBuf, String> {
-        let earlier = self.taken_for.entry(path.clone()).or_insert_with(|| uri.to_owned());
-        if is_same_page(earlier, uri) {
+    fn assign_url(&mut self, path: PathBuf, uri: &str) -> Result<PathBuf, String> {
+        let earlier = self.assigned_urls.entry(path.clone()).or_insert_with(|| uri.to_owned());
+        if is_equivalent_url(earlier, uri) {
             return Ok(path);
         }
         Err(format!("but {} stands for {earlier} already; give each file its URL as $id", path.display()))
@@ -102,7 +102,7 @@ fn is_named(id: &str, uri: &str) -> bool {
 }
 
 /// Returns whether two URLs differ at most in `http` for `https`, and in a final `.json`.
-fn is_same_page(one: &str, other: &str) -> bool {
+fn is_equivalent_url(one: &str, other: &str) -> bool {
     let [one, other] = [one, other].map(|url| url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or(url));
     is_named(one, other) || is_named(other, one)
 }
@@ -116,7 +116,7 @@ fn id_of(text: &str) -> String {
 fn index(folders: &Folders) -> Result<HashMap<String, Vec<PathBuf>>, String> {
     let mut by_id: HashMap<String, Vec<PathBuf>> = HashMap::new();
     let mut texts = HashSet::new();
-    folders.search("json", Reach::Subfolders, |path, text, _, text_hash| {
+    folders.search("json", SearchDepth::Subfolders, |path, text, _, text_hash| {
         if let Some(id) = texts.insert(text_hash).then(|| id_of(text)).filter(|id| !id.is_empty()) {
             by_id.entry(id).or_default().push(path);
         }

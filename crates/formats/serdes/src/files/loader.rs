@@ -15,7 +15,7 @@ use super::read_import;
 use super::shadowing::{Check, Document};
 use crate::entities::References;
 use crate::error::{Result, SerdesError, excerpt, invalid_schema};
-use crate::local::{Import, Need};
+use crate::local::{Import, UnversionedRef};
 
 pub(super) struct Loader {
     schema_type: SchemaType,
@@ -38,7 +38,7 @@ pub(super) struct Loader {
 }
 
 /// A file whose imports are being loaded.
-struct Open {
+struct OpenFile {
     import: Import,
     document: Document,
     reached_by: Link,
@@ -49,10 +49,10 @@ struct Open {
     own: Vec<Link>,
 }
 
-impl Open {
+impl OpenFile {
     fn add(&mut self, name: String, import: Option<usize>) {
         if self.import.needs.iter().all(|need| need.name != name) {
-            self.import.needs.push(Need { name, import });
+            self.import.needs.push(UnversionedRef { name, import });
         }
     }
 
@@ -88,7 +88,7 @@ impl Loader {
     /// Loads a file's imports, and returns the file itself as an `Import`.
     pub(super) fn load(&mut self, path: PathBuf, text: Arc<str>) -> Result<Import> {
         let mut current = self.open(path, Import::named("", text, Vec::new()))?;
-        let mut above: Vec<Open> = Vec::new();
+        let mut above: Vec<OpenFile> = Vec::new();
         loop {
             if let Some(link) = current.left.next() {
                 if let Some(next) = self.follow(link, &mut current, &above)? {
@@ -98,7 +98,7 @@ impl Loader {
             }
             self.close(&mut current)?;
             let Some(parent) = above.pop() else { return Ok(current.import) };
-            let Open { import, document, reached_by, .. } = std::mem::replace(&mut current, parent);
+            let OpenFile { import, document, reached_by, .. } = std::mem::replace(&mut current, parent);
             current.link(reached_by, import.name.clone(), self.imports.len());
             self.positions.insert((import.name.clone(), document.path.clone()), self.imports.len());
             self.imports.push(import);
@@ -106,7 +106,7 @@ impl Loader {
         }
     }
 
-    fn open(&mut self, path: PathBuf, import: Import) -> Result<Open> {
+    fn open(&mut self, path: PathBuf, import: Import) -> Result<OpenFile> {
         self.bytes += import.text.len();
         let of_names = |names: Vec<String>| Links {
             references: names.into_iter().map(|written| Link { written, uri: String::new() }).collect(),
@@ -119,11 +119,11 @@ impl Loader {
         };
         let Links { id, ids, references } = links.map_err(|error| invalid_schema(error).about(path.display()))?;
         let document = Document { path, id, ids, targets: Vec::new() };
-        Ok(Open { import, document, reached_by: Link::default(), uri: String::new(), left: references.into_iter(), own: Vec::new() })
+        Ok(OpenFile { import, document, reached_by: Link::default(), uri: String::new(), left: references.into_iter(), own: Vec::new() })
     }
 
     /// Returns the file to which a link leads, unless that needs no loading.
-    fn follow(&mut self, link: Link, current: &mut Open, above: &[Open]) -> Result<Option<Open>> {
+    fn follow(&mut self, link: Link, current: &mut OpenFile, above: &[OpenFile]) -> Result<Option<OpenFile>> {
         let referrer = current.document.path.clone();
         let refusal = |problem: String| SerdesError::Schema(excerpt(&format!("{} needs {}, {problem}", referrer.display(), link.written)));
         let uri = links::resolve(&current.uri, &link.uri).map_err(|error| refusal(format!("but {error}")))?;
@@ -152,7 +152,7 @@ impl Loader {
             return Err(refusal(format!("which exceeds {} files or {} bytes", limits::DEPENDENCIES, limits::TOTAL_BYTES)));
         }
         let open = self.open(path, Import { name, subject, text, needs: Vec::new() })?;
-        Ok(Some(Open { reached_by: link, uri: if is_absolute(&uri) { uri } else { String::new() }, ..open }))
+        Ok(Some(OpenFile { reached_by: link, uri: if is_absolute(&uri) { uri } else { String::new() }, ..open }))
     }
 
     /// Returns the name of the import that a link wants, and its file.
@@ -186,11 +186,11 @@ impl Loader {
     }
 
     /// Adjusts a JSON Schema's text and references so that a registry resolves them correctly.
-    fn close(&mut self, open: &mut Open) -> Result<()> {
+    fn close(&mut self, open: &mut OpenFile) -> Result<()> {
         if self.schema_type != SchemaType::Json {
             return Ok(());
         }
-        let Open { import, document, own, .. } = open;
+        let OpenFile { import, document, own, .. } = open;
         let refusal = |problem: String| invalid_schema(problem).about(document.path.display());
         if !own.is_empty() {
             import.text = links::without_own_name(&import.text, own).map_err(|error| refusal(error.to_string()))?.into();

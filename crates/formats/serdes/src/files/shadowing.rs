@@ -12,10 +12,10 @@ use ottla_schema::json::links::{self, Link};
 use ottla_schema::limits;
 use ottla_wire::internal::SharedSort;
 
-use crate::local::{Import, Need, reached};
+use crate::local::{Import, UnversionedRef, transitive_imports};
 
 /// The maximum number of links followed while checking one schema and its imports.
-const STEPS: usize = 5_000_000;
+const MAX_STEPS: usize = 5_000_000;
 
 /// A file's ids and link targets.
 #[derive(Default)]
@@ -39,8 +39,8 @@ pub(super) struct Check<'a> {
 
 impl<'a> Check<'a> {
     /// Returns references that resolve every link correctly: `needs` itself if possible.
-    pub(super) fn references(&mut self, needs: Vec<Need>) -> Result<Vec<Need>, String> {
-        if self.misled(&needs)?.is_none() {
+    pub(super) fn references(&mut self, needs: Vec<UnversionedRef>) -> Result<Vec<UnversionedRef>, String> {
+        if self.shadowed_file(&needs)?.is_none() {
             return Ok(needs);
         }
         let mut all = self.names_from_top()?;
@@ -48,7 +48,7 @@ impl<'a> Check<'a> {
         // Imports have lower indexes than their dependents, so their names are listed first.
         all.shared_sort_by_key(|need| (!hidden.contains(&need.name), need.import));
         all.extend(needs.into_iter().filter(|need| need.import.is_none()));
-        match self.misled(&all)? {
+        match self.shadowed_file(&all)? {
             None => Ok(all),
             Some(path) => Err(format!("a registry would take another file for {}; give that file a name of its own", path.display())),
         }
@@ -56,20 +56,20 @@ impl<'a> Check<'a> {
 
     fn resolve(&mut self, base: &str, address: &str) -> Result<String, String> {
         *self.steps += 1;
-        if *self.steps > STEPS {
-            return Err(format!("its files have more than {STEPS} links to follow"));
+        if *self.steps > MAX_STEPS {
+            return Err(format!("its files have more than {MAX_STEPS} links to follow"));
         }
         links::resolve(base, address).map_err(|error| error.to_string())
     }
 
     /// Returns a file that a link does not reach with these references.
-    fn misled(&mut self, needs: &[Need]) -> Result<Option<&'a Path>, String> {
+    fn shadowed_file(&mut self, needs: &[UnversionedRef]) -> Result<Option<&'a Path>, String> {
         let (top, documents) = (self.top, self.documents);
         // The top schema is the first entry. As in a registry, names come before the imports' ids.
         let mut entries = vec![(String::new(), top)];
         let mut by_uri: HashMap<String, usize> = top.ids.iter().map(|id| (id.clone(), 0)).collect();
         let mut by_name = HashMap::new();
-        for (name, import) in reached(needs, self.imports) {
+        for (name, import) in transitive_imports(needs, self.imports) {
             let base = self.resolve(&top.id, name)?;
             by_name.insert(name, entries.len());
             by_uri.entry(base.clone()).or_insert(entries.len());
@@ -95,7 +95,7 @@ impl<'a> Check<'a> {
     }
 
     /// Returns a reference for each name under which the top schema reaches a file.
-    fn names_from_top(&mut self) -> Result<Vec<Need>, String> {
+    fn names_from_top(&mut self) -> Result<Vec<UnversionedRef>, String> {
         let (top, documents) = (self.top, self.documents);
         let mut waiting = Vec::new();
         for (link, import) in &top.targets {
@@ -113,13 +113,13 @@ impl<'a> Check<'a> {
             for (link, target) in &documents[import].targets {
                 waiting.push((self.resolve(&name, &link.uri)?, *target));
             }
-            all.push(Need { name, import: Some(import) });
+            all.push(UnversionedRef { name, import: Some(import) });
         }
         Ok(all)
     }
 
     /// Returns those names of `needs` that an import uses for another file.
-    fn hidden_names(&mut self, needs: &[Need]) -> Result<HashSet<String>, String> {
+    fn hidden_names(&mut self, needs: &[UnversionedRef]) -> Result<HashSet<String>, String> {
         let (top, imports, documents) = (self.top, self.imports, self.documents);
         let mut meanings: HashMap<String, HashSet<&Path>> = HashMap::new();
         for inner in needs.iter().filter_map(|need| need.import).flat_map(|import| &imports[import].needs) {
@@ -129,7 +129,7 @@ impl<'a> Check<'a> {
                 .extend(inner.import.map(|import| documents[import].path.as_path()));
         }
         let mut hidden = HashSet::new();
-        for Need { name, import } in needs {
+        for UnversionedRef { name, import } in needs {
             let own = import.map(|import| documents[import].path.as_path());
             if meanings.get(&self.resolve(&top.id, name)?).is_some_and(|paths| paths.iter().any(|path| Some(*path) != own)) {
                 hidden.insert(name.clone());

@@ -62,7 +62,7 @@ fn takes(schema: &LocalSchema, value: &Value) -> bool {
 }
 
 #[test]
-fn the_text_tells_the_format_where_the_extension_does_not() {
+fn the_format_is_detected_from_content_if_the_extension_is_ambiguous() {
     use SchemaType::{Avro, Json, Protobuf};
     let order = record("Order", r#""int""#);
     let proto = "// An order.\nsyntax = \"proto3\"; message M {}";
@@ -99,7 +99,7 @@ fn the_text_tells_the_format_where_the_extension_does_not() {
 }
 
 #[test]
-fn a_record_is_not_taken_for_a_schema() {
+fn a_data_file_is_not_mistaken_for_a_schema() {
     for text in [
         "17",
         r#"{"id": 1, "items": [{"sku": 1}], "required": true, "minimum": "low"}"#,
@@ -120,7 +120,7 @@ fn a_record_is_not_taken_for_a_schema() {
 }
 
 #[test]
-fn the_description_of_an_api_is_refused_by_name_and_the_advice_works() {
+fn an_api_description_is_rejected_with_a_working_hint() {
     let named = json!({"NAME": {"type": "integer"}});
     let draft = "http://json-schema.org/draft-07/schema#";
     for (name, api) in [
@@ -138,7 +138,7 @@ fn the_description_of_an_api_is_refused_by_name_and_the_advice_works() {
 }
 
 #[test]
-fn nothing_of_a_saved_request_is_dropped_in_silence() {
+fn no_field_of_a_saved_request_is_silently_dropped() {
     for (more, problem) in [
         (json!({"ruleSet": {"domainRules": [{"name": "hide"}]}}), "has a ruleSet, which ottla does not run"),
         (json!({"references": [{"name": "A", "subject": "a", "version": 2}]}), "refers to version 2 of 'a'"),
@@ -222,7 +222,7 @@ fn an_import_comes_only_from_the_named_folders() {
 }
 
 #[test]
-fn files_that_need_each_other_are_refused() {
+fn circular_imports_are_rejected() {
     let tree = Tree::of(&[("a.avsc", record("A", r#""B""#)), ("b.avsc", record("B", r#""A""#))]);
     assert!(tree.imports("a.avsc", &[]).unwrap_err().contains("needs shop.A, which needs it in turn"));
 }
@@ -382,7 +382,7 @@ fn each_version_takes_its_imports_from_its_own_tree() {
 }
 
 #[test]
-fn a_file_that_both_versions_read_is_reported_with_its_twin() {
+fn a_shared_import_is_reported_with_its_counterpart() {
     let tree = two_shops("new", "old");
     fs::rename(tree.path("old/shop"), tree.path("old/store")).unwrap();
     let twins = |names: [&str; 2], includes: &[&str]| {

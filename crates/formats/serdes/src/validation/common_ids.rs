@@ -17,7 +17,7 @@ pub(super) fn common_ids(mut records: &[u8], checks_keys: bool, checks_values: b
         let _timestamp_delta = zigzag(&mut record)?;
         let _offset_delta = zigzag(&mut record)?;
         let (key, value) = (nullable(&mut record)?, nullable(&mut record)?);
-        if (checks_keys && !begins_alike(key, &mut of_keys)) || (checks_values && !begins_alike(value, &mut of_values)) {
+        if (checks_keys && !has_same_prefix(key, &mut of_keys)) || (checks_values && !has_same_prefix(value, &mut of_values)) {
             return None;
         }
         for _ in 0..zigzag(&mut record)? >> 1 {
@@ -36,7 +36,7 @@ pub(super) fn common_ids(mut records: &[u8], checks_keys: bool, checks_values: b
 }
 
 #[inline(always)]
-fn begins_alike(bytes: Option<&[u8]>, first: &mut Option<Prefix>) -> bool {
+fn has_same_prefix(bytes: Option<&[u8]>, first: &mut Option<Prefix>) -> bool {
     match (bytes, &*first) {
         (None, _) => true,
         (Some(bytes), Some(prefix)) => bytes.first_chunk() == Some(prefix),

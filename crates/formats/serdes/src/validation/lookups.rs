@@ -1,6 +1,6 @@
 //! Caches schema id lookups, and runs new ones in background tasks.
 //!
-//! Invariant: whatever producers send, at most [`SLOTS`] lookups begin in each [`PAUSE`]. A topic has
+//! Invariant: whatever producers send, at most [`MAX_CONCURRENT`] lookups begin in each [`PAUSE`]. A topic has
 //! one at a time, so a flood of ids in one topic does not delay the others.
 //! Invariant: refusals have their own cache, so they never displace a schema.
 
@@ -13,7 +13,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::question::{Answer, Permit, Question};
+use super::id_query::{QueryResult, RecordChecks, IdQuery};
 use super::rule::Rule;
 use super::settings::{Settings, with_broker_names};
 use crate::cache::Cache;
@@ -21,32 +21,32 @@ use crate::error::Boxed;
 use crate::registry::Registry;
 use crate::wire::{Part, SchemaId};
 
-const SLOTS: usize = 4;
+const MAX_CONCURRENT: usize = 4;
 /// The minimum time for which a lookup holds its slot, after success and after failure.
 pub(super) const PAUSE: Duration = Duration::from_millis(20);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
 /// The maximum number of batches per topic that wait for lookups, and their timeout.
-const QUEUE_PLACES: usize = 64;
-const QUEUE_PATIENCE: Duration = Duration::from_secs(10);
+const QUEUE_CAPACITY: usize = 64;
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 /// One rejected id fails a batch. A few more are looked up so that the error lists their records.
 pub(super) const MAX_REFUSED_IDS: usize = 4;
 /// The response time after which the registry is considered unavailable.
-const SLOW: Duration = Duration::from_secs(2);
+const OUTAGE_THRESHOLD: Duration = Duration::from_secs(2);
 /// How long the registry is considered unavailable after the last failure.
-const OUTAGE_MEMORY: Duration = Duration::from_secs(5);
+const OUTAGE_TTL: Duration = Duration::from_secs(5);
 
 /// An id in the keys or the values of a topic.
-pub(super) type Wanted = (Part, SchemaId);
+pub(super) type PartId = (Part, SchemaId);
 /// The number of a [`Topic`], and an id in it.
-type Key = (u64, Wanted);
+type Key = (u64, PartId);
 
 /// An id that the registry has confirmed.
 pub(super) struct Accepted {
     pub(super) asked: Instant,
-    pub(super) permit: Permit,
+    pub(super) permit: RecordChecks,
 }
 
-pub(super) enum Standing {
+pub(super) enum IdStatus {
     Accepted(Arc<Accepted>),
     Refused(Arc<str>),
     Unknown,
@@ -79,7 +79,7 @@ impl Lookups {
             cache_ttl: settings.cache_ttl,
             accepted: Mutex::new(Cache::with_max_entries(settings.max_cache_size)),
             refused: Mutex::default(),
-            slots: Semaphore::new(SLOTS),
+            slots: Semaphore::new(MAX_CONCURRENT),
             outage: watch::Sender::new(None),
             topics: AtomicU64::new(0),
             begun: AtomicU64::new(0),
@@ -94,11 +94,11 @@ impl Lookups {
     }
 
     /// Queries the registry and tracks outages. Returns `None` if the query fails.
-    async fn ask(&self, question: Question<'_>) -> Option<Answer> {
+    async fn ask(&self, question: IdQuery<'_>) -> Option<QueryResult> {
         self.begun.fetch_add(1, Ordering::Relaxed);
         let mut asking = pin!(question.ask());
         let outcome = loop {
-            match timeout(SLOW, &mut asking).await {
+            match timeout(OUTAGE_THRESHOLD, &mut asking).await {
                 Ok(outcome) => break outcome,
                 Err(_) => self.note_outage(format!("the schema registry at {} does not answer in time", self.registry.url())),
             }
@@ -140,55 +140,55 @@ impl Topic {
             lookups,
             name: name.to_owned(),
             rules,
-            places: Arc::new(Semaphore::new(QUEUE_PLACES)),
+            places: Arc::new(Semaphore::new(QUEUE_CAPACITY)),
             turn: tokio::sync::Mutex::new(()),
         })
     }
 
     /// Returns the cause of the current registry outage, if any.
     pub(super) fn outage(&self) -> Option<String> {
-        self.lookups.outage.borrow().as_ref().filter(|outage| outage.seen.elapsed() < OUTAGE_MEMORY).map(|outage| outage.cause.clone())
+        self.lookups.outage.borrow().as_ref().filter(|outage| outage.seen.elapsed() < OUTAGE_TTL).map(|outage| outage.cause.clone())
     }
 
     /// Returns an id's status. Entries refresh at half their TTL, so busy producers never wait.
-    pub(super) fn standing(self: &Arc<Self>, wanted: Wanted, arrived: Instant) -> Standing {
+    pub(super) fn id_status(self: &Arc<Self>, wanted: PartId, arrived: Instant) -> IdStatus {
         let Some(accepted) = self.accepted(wanted) else {
-            return self.refusal_since(wanted, arrived).map_or(Standing::Unknown, Standing::Refused);
+            return self.refusal_since(wanted, arrived).map_or(IdStatus::Unknown, IdStatus::Refused);
         };
         let age = arrived.saturating_duration_since(accepted.asked);
         if age > self.lookups.cache_ttl && self.outage().is_none() {
-            return Standing::Unknown;
+            return IdStatus::Unknown;
         }
         if age > self.lookups.cache_ttl / 2 {
             self.look_up_if_idle(&[wanted], arrived);
         }
-        Standing::Accepted(accepted)
+        IdStatus::Accepted(accepted)
     }
 
-    fn accepted(&self, wanted: Wanted) -> Option<Arc<Accepted>> {
+    fn accepted(&self, wanted: PartId) -> Option<Arc<Accepted>> {
         self.lookups.accepted.lock().get(&(self.number, wanted)).cloned()
     }
 
-    fn refusal_since(&self, wanted: Wanted, arrived: Instant) -> Option<Arc<str>> {
+    fn refusal_since(&self, wanted: PartId, arrived: Instant) -> Option<Arc<str>> {
         let refused = self.lookups.refused.lock();
         refused.get(&(self.number, wanted)).filter(|(asked, _)| *asked >= arrived).map(|(_, reason)| Arc::clone(reason))
     }
 
     /// Starts background lookups, unless one is already running.
-    pub(super) fn look_up_if_idle(self: &Arc<Self>, ids: &[Wanted], arrived: Instant) {
-        if self.places.available_permits() == QUEUE_PLACES {
+    pub(super) fn look_up_if_idle(self: &Arc<Self>, ids: &[PartId], arrived: Instant) {
+        if self.places.available_permits() == QUEUE_CAPACITY {
             drop(self.look_up(ids.to_vec(), arrived));
         }
     }
 
     /// Starts lookups, unless the queue is full. The future completes when they finish or an outage
     /// is reported. Dropping it does not cancel them.
-    pub(super) fn look_up(self: &Arc<Self>, ids: Vec<Wanted>, arrived: Instant) -> Option<Boxed<'static, ()>> {
+    pub(super) fn look_up(self: &Arc<Self>, ids: Vec<PartId>, arrived: Instant) -> Option<Boxed<'static, ()>> {
         let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
         let (topic, mut outage, (done, ended)) = (Arc::clone(self), self.lookups.outage.subscribe(), oneshot::channel());
         tokio::spawn(async move {
-            if let Ok(_turn) = timeout(QUEUE_PATIENCE, topic.turn.lock()).await {
-                topic.answer_in_turn(&ids, arrived, done).await;
+            if let Ok(_turn) = timeout(QUEUE_TIMEOUT, topic.turn.lock()).await {
+                topic.look_up_serially(&ids, arrived, done).await;
             }
             drop(place);
         });
@@ -201,7 +201,7 @@ impl Topic {
     }
 
     /// Looks up the ids one at a time. Drops `done` before the final rate-limiting pause.
-    async fn answer_in_turn(&self, ids: &[Wanted], arrived: Instant, done: oneshot::Sender<()>) {
+    async fn look_up_serially(&self, ids: &[PartId], arrived: Instant, done: oneshot::Sender<()>) {
         let (mut done, mut refusals) = (Some(done), 0);
         for (position, &wanted) in ids.iter().enumerate() {
             let is_refused = || self.refusal_since(wanted, arrived).is_some();
@@ -224,15 +224,15 @@ impl Topic {
     }
 
     /// Queries the registry and caches the result. Returns `false` if the query failed.
-    async fn answer(&self, (part, id): Wanted, asked: Instant) -> bool {
+    async fn answer(&self, (part, id): PartId, asked: Instant) -> bool {
         let (lookups, key) = (&self.lookups, (self.number, (part, id)));
         let Some(rule) = self.rules[part as usize] else { return true };
-        match lookups.ask(Question { registry: &lookups.registry, topic: &self.name, part, rule, id }).await {
-            Some(Answer::Yes(permit)) => {
+        match lookups.ask(IdQuery { registry: &lookups.registry, topic: &self.name, part, rule, id }).await {
+            Some(QueryResult::Yes(permit)) => {
                 let size = permit.size;
                 lookups.accepted.lock().insert(key, Arc::new(Accepted { asked, permit }), size, None);
             }
-            Some(Answer::No(reason)) => {
+            Some(QueryResult::No(reason)) => {
                 let size = reason.len();
                 lookups.refused.lock().insert(key, (asked, reason.into()), size, None);
                 lookups.accepted.lock().remove(&key);

@@ -5,7 +5,7 @@
 //! | `settings` | the broker's properties |
 //! | `scan`, `common_ids` | one pass over a batch, and its shortcut |
 //! | `lookups` | what is known about ids, and when the registry is asked |
-//! | `question` | the requests that decide about one id |
+//! | `id_query` | the requests that decide about one id |
 //!
 //! Invariant: a check never blocks. It starts the lookups that it needs, and the broker waits.
 //! Invariant: an id is rejected only by a lookup that started after its batch arrived. So an id is
@@ -13,7 +13,7 @@
 
 mod common_ids;
 mod lookups;
-mod question;
+mod id_query;
 mod rule;
 mod scan;
 mod settings;
@@ -27,7 +27,7 @@ use ottla_wire::protocol::batch::{BatchError, BatchView};
 
 use self::lookups::{Lookups, Topic};
 pub use self::rule::Rule;
-pub use self::scan::{Attempt, Verdict, is_refusal};
+pub use self::scan::{Attempt, BatchValidity, is_refusal};
 use self::settings::Settings;
 
 /// A broker's client of its registry.
@@ -57,7 +57,7 @@ pub struct TopicValidator(Arc<Topic>);
 
 impl TopicValidator {
     /// Needs a Tokio runtime. A malformed batch may pass, so the caller must check its structure.
-    pub fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<Verdict, BatchError> {
+    pub fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<BatchValidity, BatchError> {
         scan::check(&self.0, batch, attempt)
     }
 }

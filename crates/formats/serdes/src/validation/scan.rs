@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_schema::{SchemaType, limits};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::protocol::batch::{BatchError, BatchView, DecompressionLimits, RecordRef};
 use ottla_wire::protocol::compression::Compression;
 use tokio::time::Instant;
 
 use super::common_ids::common_ids;
-use super::lookups::{Accepted, MAX_REFUSED_IDS, Standing, Topic, Wanted};
-use super::question::not_registered;
+use super::lookups::{Accepted, MAX_REFUSED_IDS, IdStatus, Topic, PartId};
+use super::id_query::not_registered;
 use super::rule::Rule;
 use crate::error::Boxed;
 use crate::subject::subject_name;
@@ -25,7 +25,7 @@ const LONGEST_TIME: Duration = Duration::from_secs(10);
 /// The maximum number of bytes that a brief attempt validates.
 const BRIEF_BYTES: usize = 256 << 10;
 /// The units of work between deadline checks. Checking one id costs 1.
-const WORK_PER_READING: u32 = 512;
+const WORK_PER_TIME_CHECK: u32 = 512;
 const WORK_OF_AVRO: u32 = 16;
 /// The maximum number of ids for which one pass starts lookups.
 const MAX_UNKNOWN_IDS: usize = 100;
@@ -33,7 +33,7 @@ const MAX_UNKNOWN_IDS: usize = 100;
 const REASON_CHARACTERS: usize = 300;
 
 /// The error prefixes for keys and values. Producers identify validation errors only by these.
-const OPENINGS: [&str; 2] = ["Invalid key: ", "Invalid value: "];
+const ERROR_PREFIXES: [&str; 2] = ["Invalid key: ", "Invalid value: "];
 const NO_ID: &str = "no schema id is in front of the data or in a header; write it with a serializer of the Schema Registry";
 
 /// The parameters of one validation attempt.
@@ -45,11 +45,11 @@ pub struct Attempt {
     pub max_errors: usize,
     /// Whether other requests wait for this thread.
     pub is_brief: bool,
-    /// Whether the result may be [`Verdict::Pending`].
+    /// Whether the result may be [`BatchValidity::Pending`].
     pub may_wait: bool,
 }
 
-pub enum Verdict {
+pub enum BatchValidity {
     Valid,
     /// `count` records are invalid. `errors` has the index and reason for the first ones.
     Invalid {
@@ -64,23 +64,23 @@ pub enum Verdict {
     TooLong,
 }
 
-/// Returns whether a broker's reason for INVALID_RECORD is one of a [`Verdict::Invalid`].
+/// Returns whether a broker's reason for INVALID_RECORD is one of a [`BatchValidity::Invalid`].
 pub fn is_refusal(reason: &str) -> bool {
-    OPENINGS.iter().any(|opening| reason.starts_with(opening))
+    ERROR_PREFIXES.iter().any(|opening| reason.starts_with(opening))
 }
 
-pub(super) fn check(topic: &Arc<Topic>, batch: &BatchView<'_>, attempt: &Attempt) -> Result<Verdict, BatchError> {
+pub(super) fn check(topic: &Arc<Topic>, batch: &BatchView<'_>, attempt: &Attempt) -> Result<BatchValidity, BatchError> {
     if topic.rules.iter().flatten().any(|rule| rule.is_full) {
         if attempt.is_brief && batch.payload().len() > BRIEF_BYTES {
-            return Ok(Verdict::TooLong);
+            return Ok(BatchValidity::TooLong);
         }
     } else if has_only_accepted_ids(topic, batch, attempt.arrived) {
-        return Ok(Verdict::Valid);
+        return Ok(BatchValidity::Valid);
     }
     let mut scan = Scan::new(topic, attempt);
     match batch.visit_records(attempt.limits, |record| scan.record(&record)) {
         Ok(()) => Ok(scan.verdict()),
-        Err(Stop::TooLong) => Ok(Verdict::TooLong),
+        Err(Stop::TooLong) => Ok(BatchValidity::TooLong),
         Err(Stop::Malformed(error)) => Err(error),
     }
 }
@@ -91,7 +91,7 @@ fn has_only_accepted_ids(topic: &Arc<Topic>, batch: &BatchView<'_>, arrived: Ins
         return false;
     }
     let Some([key, value]) = common_ids(batch.payload(), topic.rules[0].is_some(), topic.rules[1].is_some()) else { return false };
-    let passes = |part, id| matches!(topic.standing((part, id), arrived), Standing::Accepted(accepted) if accepted.permit.codec.is_none());
+    let passes = |part, id| matches!(topic.id_status((part, id), arrived), IdStatus::Accepted(accepted) if accepted.permit.codec.is_none());
     key.is_none_or(|id| passes(Part::Key, id)) && value.is_none_or(|id| passes(Part::Value, id))
 }
 
@@ -109,8 +109,8 @@ impl From<BatchError> for Stop {
 /// The statuses of a batch's ids. Each is fetched once, because the shared cache takes a lock.
 #[derive(Default)]
 struct Ids {
-    standings: Vec<Standing>,
-    positions: HashMap<Wanted, usize>,
+    statuses: Vec<IdStatus>,
+    positions: HashMap<PartId, usize>,
     /// The id of the last key and that of the last value, with their positions.
     last: [Option<(SchemaId, usize)>; 2],
     refused: usize,
@@ -118,23 +118,23 @@ struct Ids {
 
 impl Ids {
     /// Returns `None` for a new id if the pass `has_enough` unknown ones.
-    fn standing(&mut self, topic: &Arc<Topic>, (part, id): Wanted, arrived: Instant, has_enough: bool) -> Option<&Standing> {
+    fn id_status(&mut self, topic: &Arc<Topic>, (part, id): PartId, arrived: Instant, has_enough: bool) -> Option<&IdStatus> {
         if let Some((_, position)) = self.last[part as usize].filter(|(last, _)| *last == id) {
-            return self.standings.get(position);
+            return self.statuses.get(position);
         }
         let position = match self.positions.get(&(part, id)) {
             Some(position) => *position,
             None if has_enough => return None,
             None => {
-                let standing = topic.standing((part, id), arrived);
-                self.refused += usize::from(matches!(standing, Standing::Refused(_)));
-                self.positions.insert((part, id), self.standings.len());
-                self.standings.push(standing);
-                self.standings.len() - 1
+                let id_status = topic.id_status((part, id), arrived);
+                self.refused += usize::from(matches!(id_status, IdStatus::Refused(_)));
+                self.positions.insert((part, id), self.statuses.len());
+                self.statuses.push(id_status);
+                self.statuses.len() - 1
             }
         };
         self.last[part as usize] = Some((id, position));
-        self.standings.get(position)
+        self.statuses.get(position)
     }
 }
 
@@ -147,7 +147,7 @@ struct Findings<'a> {
     count: usize,
     last_invalid: Option<i32>,
     errors: Vec<(i32, String)>,
-    unknown: Vec<Wanted>,
+    unknown: Vec<PartId>,
     work: u32,
     path: PathBuffer,
     scratch: Vec<u8>,
@@ -162,12 +162,12 @@ impl Findings<'_> {
         }
         self.count += 1;
         if self.errors.len() < self.attempt.max_errors {
-            let message: String = format!("{}{reason}", OPENINGS[part as usize]).chars().take(REASON_CHARACTERS).collect();
-            self.errors.push((self.index, inert::line(&message).into_owned()));
+            let message: String = format!("{}{reason}", ERROR_PREFIXES[part as usize]).chars().take(REASON_CHARACTERS).collect();
+            self.errors.push((self.index, escape::line(&message).into_owned()));
         }
     }
 
-    fn want(&mut self, wanted: Wanted) {
+    fn want(&mut self, wanted: PartId) {
         if self.unknown.len() < MAX_UNKNOWN_IDS && !self.unknown.contains(&wanted) {
             self.unknown.push(wanted);
         }
@@ -210,7 +210,7 @@ impl Findings<'_> {
         self.work += match schema_type {
             SchemaType::Avro => WORK_OF_AVRO,
             _ if self.attempt.is_brief => return Err(Stop::TooLong),
-            _ => WORK_PER_READING,
+            _ => WORK_PER_TIME_CHECK,
         };
         if let Err(error) = codec.validate(path, data, &mut self.scratch) {
             self.refuse(part, &format_args!("it does not fit schema {id}: {error}"));
@@ -243,7 +243,7 @@ impl<'a> Scan<'a> {
     }
 
     fn record(&mut self, record: &RecordRef<'_>) -> Result<(), Stop> {
-        if self.findings.work >= WORK_PER_READING {
+        if self.findings.work >= WORK_PER_TIME_CHECK {
             self.findings.work = 0;
             if Instant::now() > self.deadline {
                 return Err(Stop::TooLong);
@@ -265,29 +265,29 @@ impl<'a> Scan<'a> {
             return Ok(());
         };
         let has_enough = findings.unknown.len() == MAX_UNKNOWN_IDS;
-        match self.ids.standing(findings.topic, (part, framed.id), findings.attempt.arrived, has_enough) {
-            Some(Standing::Accepted(accepted)) => findings.content(part, rule, &framed, accepted)?,
-            Some(Standing::Refused(reason)) => findings.refuse(part, reason),
-            Some(Standing::Unknown) | None => findings.want((part, framed.id)),
+        match self.ids.id_status(findings.topic, (part, framed.id), findings.attempt.arrived, has_enough) {
+            Some(IdStatus::Accepted(accepted)) => findings.content(part, rule, &framed, accepted)?,
+            Some(IdStatus::Refused(reason)) => findings.refuse(part, reason),
+            Some(IdStatus::Unknown) | None => findings.want((part, framed.id)),
         }
         Ok(())
     }
 
-    fn verdict(self) -> Verdict {
+    fn verdict(self) -> BatchValidity {
         let Findings { topic, attempt, count, errors, unknown, .. } = self.findings;
         let Some(&(_, first_unknown)) = unknown.first().filter(|_| self.ids.refused < MAX_REFUSED_IDS) else {
-            return if count == 0 { Verdict::Valid } else { Verdict::Invalid { count, errors } };
+            return if count == 0 { BatchValidity::Valid } else { BatchValidity::Invalid { count, errors } };
         };
         let outage = topic.outage();
         if outage.is_some() || !attempt.may_wait {
             topic.look_up_if_idle(&unknown, attempt.arrived);
         } else if let Some(lookups) = topic.look_up(unknown, attempt.arrived) {
-            return Verdict::Pending(lookups);
+            return BatchValidity::Pending(lookups);
         }
         if count > 0 {
-            return Verdict::Invalid { count, errors };
+            return BatchValidity::Invalid { count, errors };
         }
         let cause = outage.unwrap_or_else(|| "too many ids wait for the schema registry".to_owned());
-        Verdict::Unavailable(format!("schema {first_unknown} cannot be looked up now: {cause}"))
+        BatchValidity::Unavailable(format!("schema {first_unknown} cannot be looked up now: {cause}"))
     }
 }

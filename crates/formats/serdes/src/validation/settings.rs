@@ -9,7 +9,7 @@ use crate::config::RegistryConfig;
 const MAX_CACHE_SIZE: &str = "confluent.schema.registry.max.cache.size";
 const CACHE_TTL: &str = "schema.validation.cache.ttl.ms";
 /// The prefix of Confluent's negative cache settings.
-const MISSING: &str = "confluent.missing.";
+const NEGATIVE_CACHE_PREFIX: &str = "confluent.missing.";
 
 /// Shorter timeouts than other clients have, because producers wait for the result.
 const DEFAULTS: [(&str, &str); 4] =
@@ -32,7 +32,7 @@ impl Settings {
         registry.call_limit = Some(CALL_LIMIT);
 
         let mut warnings: Vec<String> = registry.warnings.iter().map(|warning| with_broker_names(warning)).collect();
-        let idle = properties.keys().filter(|name| name.starts_with(MISSING));
+        let idle = properties.keys().filter(|name| name.starts_with(NEGATIVE_CACHE_PREFIX));
         warnings.extend(idle.map(|name| format!("{name} has no effect: the registry is asked before each refusal, at a limited rate")));
 
         let positive = |name: &str, default: u32| {
@@ -49,7 +49,7 @@ impl Settings {
 }
 
 fn name_for_client(name: &str) -> Option<String> {
-    let bare = name.strip_prefix("confluent.").filter(|_| name != MAX_CACHE_SIZE && !name.starts_with(MISSING))?;
+    let bare = name.strip_prefix("confluent.").filter(|_| name != MAX_CACHE_SIZE && !name.starts_with(NEGATIVE_CACHE_PREFIX))?;
     Some(if bare.starts_with("ssl.") { format!("schema.registry.{bare}") } else { bare.to_owned() })
 }
 
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn confluents_names_reach_the_client() {
+    fn confluent_properties_are_passed_to_the_client() {
         let lines = "confluent.basic.auth.user.info=a:b\nconfluent.schema.registry.max.retries=7\nconfluent.missing.id.query.range=1";
         let settings = read(&format!("{lines}\n{MAX_CACHE_SIZE}=3")).unwrap();
         assert_eq!((settings.registry.instances[0].1.len(), settings.registry.max_retries, settings.max_cache_size), (1, 7, 3));

@@ -14,14 +14,14 @@ use super::*;
 use crate::subject::SubjectNameStrategy;
 
 #[derive(Default)]
-struct Held {
+struct MockState {
     /// The ids under `t-value`.
     ids: Vec<i32>,
     /// The response to all requests during a simulated outage.
     failure: Option<(u16, &'static str)>,
 }
 
-impl Held {
+impl MockState {
     fn answer(&self, request: &str) -> (u16, &'static str) {
         let is_held = self.ids.iter().any(|id| request.starts_with(&format!("GET /schemas/ids/{id}/versions")));
         self.failure.unwrap_or(if is_held { (200, r#"[{"subject":"t-value","version":1}]"#) } else { (404, r#"{"error_code":40403}"#) })
@@ -33,7 +33,7 @@ fn attempt() -> Attempt {
 }
 
 struct Fixture {
-    held: Arc<Mutex<Held>>,
+    held: Arc<Mutex<MockState>>,
     validator: Validator,
     topic: TopicValidator,
 }
@@ -42,7 +42,7 @@ impl Fixture {
     fn start(ids: &[i32], more: &[(&str, &str)]) -> Fixture {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let held = Arc::new(Mutex::new(Held { ids: ids.to_vec(), failure: None }));
+        let held = Arc::new(Mutex::new(MockState { ids: ids.to_vec(), failure: None }));
         let served = Arc::clone(&held);
         std::thread::spawn(move || {
             for mut stream in listener.incoming().map_while(Result::ok) {
@@ -67,11 +67,11 @@ impl Fixture {
         let attempt = attempt();
         loop {
             match self.topic.check(&BatchView::parse(&batch).unwrap(), &attempt).unwrap() {
-                Verdict::Valid => return Ok(Vec::new()),
-                Verdict::Invalid { errors, .. } => return Ok(errors.into_iter().map(|(index, _)| index).collect()),
-                Verdict::Pending(lookups) => lookups.await,
-                Verdict::Unavailable(reason) => return Err(reason),
-                Verdict::TooLong => panic!("ids take no time"),
+                BatchValidity::Valid => return Ok(Vec::new()),
+                BatchValidity::Invalid { errors, .. } => return Ok(errors.into_iter().map(|(index, _)| index).collect()),
+                BatchValidity::Pending(lookups) => lookups.await,
+                BatchValidity::Unavailable(reason) => return Err(reason),
+                BatchValidity::TooLong => panic!("ids take no time"),
             }
         }
     }
@@ -88,7 +88,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn an_id_passes_right_after_its_registration_and_is_then_remembered() {
+async fn a_newly_registered_id_is_accepted_at_once_and_cached() {
     let fixture = Fixture::start(&[1], &[("schema.validation.cache.ttl.ms", "3600000")]);
     assert_eq!(fixture.invalid(&[1, 2, 1, 2]).await, [1, 3]);
     fixture.held.lock().ids.push(2);
@@ -113,7 +113,7 @@ async fn a_batch_of_random_ids_costs_a_few_lookups_and_displaces_no_schema() {
 }
 
 #[tokio::test]
-async fn without_an_answer_known_ids_pass_and_no_id_is_invalid() {
+async fn during_an_outage_cached_ids_pass_and_none_is_rejected() {
     for failure in [(503, ""), (401, "{}"), (404, r#"{"error_code":404}"#), (200, "<html>")] {
         let fixture = Fixture::start(&[1], &[("schema.validation.cache.ttl.ms", "1")]);
         assert_eq!(fixture.invalid(&[1]).await, [0; 0]);
@@ -123,21 +123,21 @@ async fn without_an_answer_known_ids_pass_and_no_id_is_invalid() {
         assert!(fixture.attempt(&[1, 2]).await.unwrap_err().starts_with("schema 2 cannot be looked up now: "), "{failure:?}");
         assert_eq!(fixture.attempt(&[2, -1]).await, Ok(vec![1]), "a record without an id needs no registry");
 
-        *fixture.held.lock() = Held { ids: vec![2], failure: None };
+        *fixture.held.lock() = MockState { ids: vec![2], failure: None };
         assert_eq!(fixture.invalid(&[2]).await, [0; 0]);
         assert_eq!(fixture.invalid(&[1]).await, [0], "a deleted id ends with its answer's life");
     }
 }
 
 #[tokio::test]
-async fn a_producer_can_tell_these_refusals_from_a_brokers_others() {
+async fn validation_errors_are_distinguishable_from_other_broker_errors() {
     let rule = Some(Rule { strategy: SubjectNameStrategy::TopicName, is_full: false });
     let topic = Fixture::start(&[], &[]).validator.for_topic("t", rule, rule);
     let mut builder = BatchBuilder::new(Compression::None);
     builder.append(0, Some(b"text"), None, &[]).unwrap();
     builder.append(0, None, Some(b"text"), &[]).unwrap();
     let batch = builder.finish_vec().unwrap();
-    let Ok(Verdict::Invalid { errors, .. }) = topic.check(&BatchView::parse(&batch).unwrap(), &attempt()) else { panic!("no refusal") };
+    let Ok(BatchValidity::Invalid { errors, .. }) = topic.check(&BatchView::parse(&batch).unwrap(), &attempt()) else { panic!("no refusal") };
     assert_eq!(
         errors.iter().map(|(_, reason)| (&reason[..11], is_refusal(reason))).collect::<Vec<_>>(),
         [("Invalid key", true), ("Invalid val", true)]

@@ -10,7 +10,7 @@ use ottla_service::endpoint::Pending;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 use serde_json::Value;
 
-use crate::backend::{Backend, Record, Turn, WriteError};
+use crate::backend::{Backend, Record, WriteLock, WriteError};
 use crate::rest::Router;
 use crate::store::{Settings, Store};
 
@@ -69,7 +69,7 @@ struct Writer<'a> {
     _alone: tokio::sync::MutexGuard<'a, ()>,
 }
 
-impl Turn for Writer<'_> {
+impl WriteLock for Writer<'_> {
     fn write(&mut self, mut records: Vec<Record>) -> Pending<'_, Result<(), WriteError>> {
         let cut_after = self.instance.topic.cut_after.lock().take();
         records.truncate(cut_after.unwrap_or(usize::MAX));
@@ -84,12 +84,12 @@ impl Backend<Store> for Instance {
         &self.store
     }
 
-    fn turn(&self) -> Pending<'_, Result<Box<dyn Turn + '_>, WriteError>> {
+    fn turn(&self) -> Pending<'_, Result<Box<dyn WriteLock + '_>, WriteError>> {
         Box::pin(async move {
             if self.leader.is_some() {
                 return Err(WriteError::NotLeader("http://leader".to_owned()));
             }
-            Ok(Box::new(Writer { instance: self, _alone: self.topic.writer.lock().await }) as Box<dyn Turn + '_>)
+            Ok(Box::new(Writer { instance: self, _alone: self.topic.writer.lock().await }) as Box<dyn WriteLock + '_>)
         })
     }
 

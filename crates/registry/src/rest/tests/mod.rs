@@ -33,7 +33,7 @@ fn fits(answer: &Value, expected: &Value) -> bool {
 }
 
 /// `next` chooses the instance for each request.
-async fn converse(mut next: impl FnMut() -> Registry) {
+async fn run_script(mut next: impl FnMut() -> Registry) {
     for line in include_str!("conversation.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let expanded = SCHEMAS.iter().fold(line.to_owned(), |line, (name, text)| line.replace(name, &json!(text).to_string()));
         let (request, expected) = expanded.split_once(" =>").unwrap();
@@ -44,18 +44,18 @@ async fn converse(mut next: impl FnMut() -> Registry) {
 }
 
 #[tokio::test]
-async fn a_leader_and_a_follower_take_turns_in_the_conversation() {
+async fn scripted_requests_alternate_between_leader_and_follower() {
     for first in 0..2 {
         let leader = Registry::start(Topic::of(&[]));
         let mut instances = [leader.follower(), leader].into_iter().cycle().skip(first);
-        converse(|| instances.next().unwrap()).await;
+        run_script(|| instances.next().unwrap()).await;
     }
 }
 
 #[tokio::test]
-async fn compactions_and_restarts_do_not_change_the_conversation() {
+async fn compactions_and_restarts_do_not_change_responses() {
     let mut topic = Topic::of(&[]);
-    converse(|| {
+    run_script(|| {
         topic = topic.compacted();
         Registry::start(topic.clone())
     })
@@ -120,7 +120,7 @@ async fn the_global_context_inherits_from_the_top_level() {
 }
 
 #[tokio::test]
-async fn validate_fields_wants_the_import_of_a_protobuf_type() {
+async fn validate_fields_requires_protobuf_imports() {
     let registry = Registry::start(Topic::of(&[]));
     let register = |subject: &str, text: &str, references: Value| {
         let body = json!({"schemaType": "PROTOBUF", "schema": format!("syntax = \"proto3\"; {text}"), "references": references});
@@ -202,7 +202,7 @@ async fn settings_take_effect() {
 }
 
 #[tokio::test]
-async fn what_is_not_built_is_refused_by_name() {
+async fn unsupported_features_are_rejected_by_name() {
     let registry = Registry::start(Topic::of(&[]));
     for (request, name) in [
         ("POST /associations {}", "associations"),

@@ -51,7 +51,7 @@ async fn a_version_of_an_old_release_stays_deleted() {
 }
 
 #[tokio::test]
-async fn what_is_skipped_keeps_its_id_and_its_version() {
+async fn a_skipped_record_still_reserves_its_id_and_version() {
     let registry = Registry::start(Topic::of(&[
         (KEY, Some(VALUE)),
         (r#"{"keytype":"SCHEMA","subject":"t","version":1,"magic":1}"#, Some(r#"{"id":21,"schema":"\"long\""}"#)),
@@ -68,7 +68,7 @@ async fn what_is_skipped_keeps_its_id_and_its_version() {
 }
 
 #[tokio::test]
-async fn the_next_write_marks_an_id_that_another_registry_has_deleted() {
+async fn the_next_write_reserves_an_id_deleted_by_another_registry() {
     let registry = Registry::start(Topic::of(&[
         (KEY, Some(VALUE)),
         (r#"{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}"#, Some(r#"{"subject":"s","version":1}"#)),
@@ -80,7 +80,7 @@ async fn the_next_write_marks_an_id_that_another_registry_has_deleted() {
 }
 
 #[tokio::test]
-async fn associations_in_the_topic_are_not_denied() {
+async fn stored_associations_are_not_reported_as_absent() {
     let registry = Registry::start(Topic::of(&[(r#"{"keytype":"ASSOC","subject":"s","magic":0}"#, Some("{}"))]));
     assert_eq!(registry.ask("GET /associations/resources/-/orders").await, 42205);
 }

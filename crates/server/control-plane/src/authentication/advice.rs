@@ -43,7 +43,7 @@ pub(super) fn no_users(gate: &Gate, users: &ScramImage) -> Option<String> {
 }
 
 /// Returns a warning for each changed listener setting that needs a restart.
-pub(super) fn postponed(old: &BrokerConfig, new: &BrokerConfig) -> BTreeSet<String> {
+pub(super) fn restart_warnings(old: &BrokerConfig, new: &BrokerConfig) -> BTreeSet<String> {
     let changed = new.differences(old).filter(|name| name.starts_with("ssl.") || name.starts_with("sasl."));
     changed.map(|name| format!("the listeners that are open keep their old {name} until the next start")).collect_set()
 }

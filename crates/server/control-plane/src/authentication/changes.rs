@@ -32,7 +32,7 @@ impl Authentication {
         let (mut logged, mut config) = (BTreeSet::new(), configs.current());
         loop {
             let earlier = std::mem::replace(&mut config, configs.current());
-            advice::postponed(&earlier, &config).iter().for_each(|warning| warn!("{warning}"));
+            advice::restart_warnings(&earlier, &config).iter().for_each(|warning| warn!("{warning}"));
             if !self.gates().is_empty() || !self.outgoing.with_tls().is_empty() {
                 let (this, config, now_ms) = (Arc::clone(&self), Arc::clone(&config), clock.now_ms());
                 let warnings = tokio::task::spawn_blocking(move || this.reload(&config, now_ms)).await.unwrap_or_default();

@@ -77,7 +77,7 @@ impl Gate {
 
     /// Yields to other connections before a TLS handshake, so that a connection storm does not
     /// starve them. The permit is released on return, so a slow client delays nobody.
-    pub async fn wait_for_turn(&self) {
+    pub async fn yield_before_handshake(&self) {
         let _turn = self.turns.acquire().await;
         tokio::task::yield_now().await;
     }

@@ -2,7 +2,7 @@
 //!
 //! A controller has no credentials for the brokers' listeners, so it cannot send DescribeLogDirs
 //! and AlterReplicaLogDirs. Each broker therefore keeps a [`Poll`] waiting at the active
-//! controller, which answers with an [`Order`]; the next poll brings the [`Report`]. Both travel in
+//! controller, which answers with an [`BrokerCommand`]; the next poll brings the [`Report`]. Both travel in
 //! a tagged field of an AssignReplicasToDirs without directories, to which Apache Kafka responds
 //! with nothing.
 
@@ -23,7 +23,7 @@ pub struct Poll {
 
 /// Tells a broker to move replicas between log directories and then send a report.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Order {
+pub struct BrokerCommand {
     pub number: i64,
     pub directories: Vec<(Name, String)>,
     /// Present if the broker is to delete its replaced replicas: the `stored_bits` of the settings.
@@ -33,7 +33,7 @@ pub struct Order {
 }
 
 /// The response to a poll. Without a command, the broker just polls again.
-pub struct Answer(pub Result<Option<Order>, ErrorCode>);
+pub struct PollResponse(pub Result<Option<BrokerCommand>, ErrorCode>);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
@@ -101,9 +101,9 @@ impl Poll {
     }
 }
 
-impl Answer {
+impl PollResponse {
     pub fn into_response(self) -> AssignReplicasToDirsResponse {
-        let unknown_tagged_fields = tagged(self.0.as_ref().ok().and_then(Option::as_ref), Order::write);
+        let unknown_tagged_fields = tagged(self.0.as_ref().ok().and_then(Option::as_ref), BrokerCommand::write);
         AssignReplicasToDirsResponse {
             error_code: self.0.err().unwrap_or(ErrorCode::None).code(),
             unknown_tagged_fields,
@@ -112,13 +112,13 @@ impl Answer {
     }
 
     /// The error is UNSUPPORTED_VERSION if the controller has no balancer.
-    pub fn in_response(response: &AssignReplicasToDirsResponse) -> Answer {
-        let order = untagged(&response.unknown_tagged_fields, Order::read).ok_or(ErrorCode::UnsupportedVersion);
-        Answer(ErrorCode::from_code(response.error_code).into_result().and(order))
+    pub fn in_response(response: &AssignReplicasToDirsResponse) -> PollResponse {
+        let order = untagged(&response.unknown_tagged_fields, BrokerCommand::read).ok_or(ErrorCode::UnsupportedVersion);
+        PollResponse(ErrorCode::from_code(response.error_code).into_result().and(order))
     }
 }
 
-impl Order {
+impl BrokerCommand {
     fn write(&self, out: &mut Writer) -> Result<(), EncodeError> {
         out.i64(self.number);
         out.bool(self.deletes_strays.is_some());
@@ -132,14 +132,14 @@ impl Order {
         Ok(())
     }
 
-    fn read(from: &mut Reader) -> Result<Order, DecodeError> {
+    fn read(from: &mut Reader) -> Result<BrokerCommand, DecodeError> {
         let directory = |from: &mut Reader| {
             Ok((Name { topic: from.string(true, "topic")?.into(), partition: from.i32()? }, from.string(true, "path")?))
         };
         let (number, deletes_strays, directories) = (from.i64()?, from.bool()?, from.array(true, "directories", directory)?);
         // Older controllers omit both, and allow deletion without `balancer.delete.strays`.
         let (metadata_offset, stored) = (from.i64().unwrap_or(-1), from.i32().ok());
-        Ok(Order { number, deletes_strays: stored.filter(|_| deletes_strays), directories, metadata_offset })
+        Ok(BrokerCommand { number, deletes_strays: stored.filter(|_| deletes_strays), directories, metadata_offset })
     }
 }
 
@@ -213,7 +213,7 @@ mod tests {
     use ottla_wire::common::random::Random;
 
     #[test]
-    fn a_report_comes_back_whole_and_a_damaged_one_never_panics() {
+    fn a_report_round_trips_and_a_corrupt_one_never_panics() {
         let replica = Replica { partition: 7, is_future: true, size: u64::MAX, start: -1, end: 9 };
         let topics = vec![("é".to_owned(), vec![replica; 3])];
         let directory = Directory {
@@ -233,21 +233,21 @@ mod tests {
             assert!(Report::read(&mut Reader::new(bytes.slice(..end))).is_err(), "{end} bytes");
             let mut damaged = bytes.to_vec();
             damaged[end] = random.next_u64() as u8;
-            let _ = (Report::read(&mut Reader::new(damaged.clone().into())), Order::read(&mut Reader::new(damaged.into())));
+            let _ = (Report::read(&mut Reader::new(damaged.clone().into())), BrokerCommand::read(&mut Reader::new(damaged.into())));
         }
     }
 
     #[test]
     fn a_response_without_the_tag_is_from_a_controller_without_a_balancer() {
-        let order = Order {
+        let order = BrokerCommand {
             number: 3,
             deletes_strays: Some(5),
             metadata_offset: 8,
             directories: vec![(Name { topic: "t".into(), partition: 1 }, "/b".to_owned())],
         };
         for answer in [Ok(None), Ok(Some(order)), Err(ErrorCode::StaleBrokerEpoch)] {
-            assert_eq!(Answer::in_response(&Answer(answer.clone()).into_response()).0, answer);
+            assert_eq!(PollResponse::in_response(&PollResponse(answer.clone()).into_response()).0, answer);
         }
-        assert_eq!(Answer::in_response(&AssignReplicasToDirsResponse::default()).0, Err(ErrorCode::UnsupportedVersion));
+        assert_eq!(PollResponse::in_response(&AssignReplicasToDirsResponse::default()).0, Err(ErrorCode::UnsupportedVersion));
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
 use ottla_balance::json::{of_hindrance, of_move};
-use ottla_balance::{Cause, Hindrance, Mode, Move, Reason, Trouble};
+use ottla_balance::{Cause, PlanProblem, Mode, Move, Reason, ProblemKind};
 use ottla_controller::balancer::stored_settings;
 use ottla_log::metadata::config::ConfigError;
 use ottla_log::metadata::image::MetadataImage;
@@ -21,9 +21,9 @@ use crate::config::BrokerConfig;
 use crate::config::balancer::{BalancerConfig, misspelt};
 
 /// The maximum number of planned moves listed, and likewise of finished ones.
-pub const LISTED: usize = 100;
+pub const MAX_LISTED: usize = 100;
 
-pub const TO_ACT: &str =
+pub const ENABLE_HINT: &str =
     "to let it act, run 'kafka-configs --alter --entity-type brokers --entity-default --add-config balancer.mode=balance', or heal";
 
 const STATES: [&str; 10] = ["starting", "idle", "waiting", "advising", "moving", "blocked", "stalled", "paused", "off", "misconfigured"];
@@ -34,7 +34,7 @@ pub fn millis(time: Duration) -> u64 {
 
 /// A move that has begun.
 #[derive(Clone)]
-pub struct Begun {
+pub struct StartedMove {
     pub one: Move,
     /// The monotonic start time.
     pub since_ms: u64,
@@ -43,62 +43,62 @@ pub struct Begun {
     pub problem: Option<String>,
 }
 
-struct Ended {
-    begun: Begun,
+struct FinishedMove {
+    begun: StartedMove,
     elapsed_ms: u64,
     timestamp_ms: i64,
 }
 
 /// The results of the balancer's last round.
 #[derive(Default)]
-pub struct Sight {
-    pub moving: Vec<Begun>,
+pub struct RoundSummary {
+    pub moving: Vec<StartedMove>,
     /// The first of `planned_moves`.
     pub planned: Vec<Move>,
     pub planned_moves: usize,
     pub planned_bytes: u64,
-    pub unmended: Vec<Hindrance>,
+    pub unresolved: Vec<PlanProblem>,
     /// When re-replication starts for each loss, in monotonic milliseconds.
     pub timers: Vec<(Reason, u64)>,
     pub notes: Vec<String>,
 }
 
 #[derive(Default)]
-pub struct Shown {
+pub struct BalancerStatus {
     /// The next round's monotonic deadline. `None` unless this is the active controller.
     pub overdue_at_ms: Option<u64>,
     /// `None` before the first round.
-    pub sight: Option<Sight>,
+    pub sight: Option<RoundSummary>,
     /// Why the last round has failed.
     pub failure: Option<String>,
-    ended: VecDeque<Ended>,
+    ended: VecDeque<FinishedMove>,
     /// The moves that have ended, by their reason and their state.
     totals: BTreeMap<(&'static str, &'static str), u64>,
     copied_bytes: u64,
 }
 
 #[derive(Default)]
-pub struct Board(Mutex<Shown>);
+pub struct StatusBoard(Mutex<BalancerStatus>);
 
 pub fn counted(moves: usize) -> String {
     format!("{moves} move{}", if moves == 1 { "" } else { "s" })
 }
 
 /// Returns whether an obstacle needs an operator. Others are temporary or only leave a skew.
-pub fn is_blocking(it: &Hindrance) -> bool {
-    it.trouble.is_serious() && it.trouble != Trouble::Paused && !matches!(it.cause, Cause::Waiting | Cause::Moving | Cause::OutOfSync)
+pub fn is_blocking(it: &PlanProblem) -> bool {
+    it.trouble.is_serious() && it.trouble != ProblemKind::Paused && !matches!(it.cause, Cause::Waiting | Cause::Moving | Cause::OutOfSync)
 }
 
-fn state_at_end(begun: &Begun) -> &'static str {
+fn state_at_end(begun: &StartedMove) -> &'static str {
     if begun.problem.is_some() { "abandoned" } else { "done" }
 }
 
-impl Shown {
-    pub fn add_ended(&mut self, begun: Begun, monotonic_ms: u64, timestamp_ms: i64) {
+impl BalancerStatus {
+    pub fn add_ended(&mut self, begun: StartedMove, monotonic_ms: u64, timestamp_ms: i64) {
         *self.totals.entry((begun.one.reason.kind(), state_at_end(&begun))).or_default() += 1;
         self.copied_bytes = self.copied_bytes.saturating_add(begun.copied);
-        self.ended.drain(..(self.ended.len() + 1).saturating_sub(LISTED));
-        self.ended.push_back(Ended { elapsed_ms: monotonic_ms.saturating_sub(begun.since_ms), begun, timestamp_ms });
+        self.ended.drain(..(self.ended.len() + 1).saturating_sub(MAX_LISTED));
+        self.ended.push_back(FinishedMove { elapsed_ms: monotonic_ms.saturating_sub(begun.since_ms), begun, timestamp_ms });
     }
 
     /// Returns one of [`STATES`], a phrase that completes "The balancer", and advice.
@@ -115,7 +115,7 @@ impl Shown {
         } else if self.overdue_at_ms.is_some_and(|at_ms| now_ms > at_ms) {
             return ("stalled", "is overdue with its round".to_owned(), advice("see 'ottla health' and the controller's log"));
         }
-        let none = Sight::default();
+        let none = RoundSummary::default();
         let sight = self.sight.as_ref().unwrap_or(&none);
         let planned = format!("{} with {} to copy", counted(sight.planned_moves), HumanBytes(sight.planned_bytes));
         let under_way =
@@ -130,18 +130,18 @@ impl Shown {
         } else if self.sight.is_none() {
             ("starting", "has not seen the cluster yet".to_owned(), None)
         } else if rules.mode == Mode::Advise && sight.planned_moves > 0 {
-            ("advising", format!("advises {planned}{under_way}"), advice(TO_ACT))
+            ("advising", format!("advises {planned}{under_way}"), advice(ENABLE_HINT))
         } else if !sight.moving.is_empty() {
             ("moving", format!("has {} under way, and has planned {planned}", counted(sight.moving.len())), None)
-        } else if let Some(it) = sight.unmended.iter().find(|it| is_blocking(it) && rules.acts()) {
+        } else if let Some(it) = sight.unresolved.iter().find(|it| is_blocking(it) && rules.acts()) {
             ("blocked", format!("cannot mend all: {it}"), it.cause.advice_of_controller())
         } else if let Some((loss, at_ms)) = next_timer {
             let (verb, left) =
                 (if rules.acts() { "replaces" } else { "only advises, and plans for" }, Duration::from_millis(at_ms - now_ms));
-            ("waiting", format!("{verb} lost replicas in {} ({loss})", HumanDuration(left)), advice(TO_ACT).filter(|_| !rules.acts()))
+            ("waiting", format!("{verb} lost replicas in {} ({loss})", HumanDuration(left)), advice(ENABLE_HINT).filter(|_| !rules.acts()))
         } else if sight.planned_moves > 0 {
             ("waiting", format!("waits for room or for replicas to catch up, and has planned {planned}"), None)
-        } else if sight.unmended.iter().any(|it| it.trouble.is_serious() || it.cause == Cause::Waiting) {
+        } else if sight.unresolved.iter().any(|it| it.trouble.is_serious() || it.cause == Cause::Waiting) {
             ("waiting", format!("moves nothing for now, in the mode {}", rules.mode.name()), None)
         } else {
             ("idle", format!("has nothing to move, in the mode {}", rules.mode.name()), None)
@@ -149,31 +149,31 @@ impl Shown {
     }
 }
 
-fn json_of_begun(it: &Begun, state: &str, elapsed_ms: u64) -> Value {
+fn started_move_json(it: &StartedMove, state: &str, elapsed_ms: u64) -> Value {
     let mut fields = of_move(&it.one);
     (fields["state"], fields["copiedBytes"], fields["elapsedMs"]) = (state.into(), it.copied.into(), elapsed_ms.into());
     fields["problem"] = it.problem.clone().into();
     fields
 }
 
-impl Board {
-    pub fn shown(&self) -> MutexGuard<'_, Shown> {
+impl StatusBoard {
+    pub fn shown(&self) -> MutexGuard<'_, BalancerStatus> {
         self.0.lock()
     }
 
     /// The settings come from `image`, so that a change shows before the next round.
     pub fn to_json(&self, node: &BrokerConfig, image: &MetadataImage, now_ms: u64) -> Value {
-        let (config, shown, none) = (BalancerConfig::in_effect(node.originals(), &stored_settings(image)), self.shown(), Sight::default());
+        let (config, shown, none) = (BalancerConfig::in_effect(node.originals(), &stored_settings(image)), self.shown(), RoundSummary::default());
         let ((state, message, advice), sight) = (shown.state(&config, now_ms), shown.sight.as_ref().unwrap_or(&none));
         let moving =
-            |it: &Begun| json_of_begun(it, if it.problem.is_some() { "stalled" } else { "moving" }, now_ms.saturating_sub(it.since_ms));
+            |it: &StartedMove| started_move_json(it, if it.problem.is_some() { "stalled" } else { "moving" }, now_ms.saturating_sub(it.since_ms));
         let planned = |one: &Move| {
             let mut fields = of_move(one);
             fields["state"] = "planned".into();
             fields
         };
-        let ended = |it: &Ended| {
-            let mut fields = json_of_begun(&it.begun, state_at_end(&it.begun), it.elapsed_ms);
+        let ended = |it: &FinishedMove| {
+            let mut fields = started_move_json(&it.begun, state_at_end(&it.begun), it.elapsed_ms);
             fields["timestamp"] = it.timestamp_ms.into();
             fields
         };
@@ -189,14 +189,14 @@ impl Board {
             "plannedBytes": sight.planned_bytes,
             "planned": sight.planned.iter().map(planned).collect::<Value>(),
             "ended": shown.ended.iter().map(ended).collect::<Value>(),
-            "unmended": sight.unmended.iter().map(|it| of_hindrance(it, it.cause.advice_of_controller().as_deref())).collect::<Value>(),
+            "unmended": sight.unresolved.iter().map(|it| of_hindrance(it, it.cause.advice_of_controller().as_deref())).collect::<Value>(),
             "notes": sight.notes.iter().cloned().chain(misspelt(image)).collect::<Value>(),
         })
     }
 
     /// Writes nothing unless this node is the active controller.
     pub fn metrics(&self, out: &mut Exposition, node: &BrokerConfig, image: &MetadataImage, now_ms: u64) {
-        let (shown, none) = (self.shown(), Sight::default());
+        let (shown, none) = (self.shown(), RoundSummary::default());
         if shown.overdue_at_ms.is_none() {
             return;
         }
@@ -209,11 +209,11 @@ impl Board {
         );
         out.value("ottla_balancer_planned_moves", "Moves that are planned or advised, and have not begun.", sight.planned_moves as f64);
         out.value("ottla_balancer_planned_bytes", "Bytes that the planned moves would copy.", sight.planned_bytes as f64);
-        let mut unmended: BTreeMap<(&str, &str), f64> = BTreeMap::new();
-        sight.unmended.iter().for_each(|it| *unmended.entry((it.trouble.kind(), it.cause.kind())).or_default() += 1.0);
-        let unmended = unmended.into_iter().map(|((kind, cause), count)| (Labels::new([("kind", kind), ("cause", cause)]), count));
-        out.gauge("ottla_balancer_unmended", "Troubles that the balancer leaves as they are.", unmended);
-        let each = |value: &dyn Fn(&Begun) -> f64| -> Vec<(Labels, f64)> {
+        let mut unresolved: BTreeMap<(&str, &str), f64> = BTreeMap::new();
+        sight.unresolved.iter().for_each(|it| *unresolved.entry((it.trouble.kind(), it.cause.kind())).or_default() += 1.0);
+        let unresolved = unresolved.into_iter().map(|((kind, cause), count)| (Labels::new([("kind", kind), ("cause", cause)]), count));
+        out.gauge("ottla_balancer_unmended", "Troubles that the balancer leaves as they are.", unresolved);
+        let each = |value: &dyn Fn(&StartedMove) -> f64| -> Vec<(Labels, f64)> {
             let labels = |Move { name, reason, .. }: &Move| {
                 Labels::new([("topic", &*name.topic), ("partition", name.partition.to_string().as_str()), ("reason", reason.kind())])
             };

@@ -12,17 +12,17 @@ use ottla_security::settings::{SettingError, Settings};
 
 const CLASS_NAME: &str = "authorizer.class.name";
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-const FORMER: [&str; 2] = ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
+const LEGACY_CLASSES: [&str; 2] = ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
 
 /// The authorizer's own properties, which Kafka does not list among a broker's configs.
-pub(crate) const OF_AUTHORIZER: [&str; 2] = [SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND];
+pub(crate) const AUTHORIZER_CONFIGS: [&str; 2] = [SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND];
 
 /// Returns the authorizer, still without ACLs, if the properties ask for one.
 pub(crate) fn authorizer(properties: &BTreeMap<String, String>) -> Result<Option<Authorizer>, SettingError> {
     let settings = Settings::from_iter(properties);
     match settings.text(CLASS_NAME) {
         None => Ok(None),
-        Some(class) if class == STANDARD || FORMER.contains(&class) => Authorizer::new(&settings).map(Some),
+        Some(class) if class == STANDARD || LEGACY_CLASSES.contains(&class) => Authorizer::new(&settings).map(Some),
         Some(class) => Err(SettingError(format!("{CLASS_NAME}={class}: ottla loads no Java classes; {STANDARD} is built in"))),
     }
 }
@@ -31,7 +31,7 @@ pub(crate) fn authorizer(properties: &BTreeMap<String, String>) -> Result<Option
 pub(crate) fn warnings(properties: &BTreeMap<String, String>) -> Vec<String> {
     let settings = Settings::from_iter(properties);
     let Ok(Some(authorizer)) = authorizer(properties) else {
-        let set = OF_AUTHORIZER.into_iter().filter(|name| settings.text(name).is_some());
+        let set = AUTHORIZER_CONFIGS.into_iter().filter(|name| settings.text(name).is_some());
         return set.map(|name| format!("{name} has no effect, and every client may do everything: set {CLASS_NAME}={STANDARD}")).collect();
     };
     let mut warnings = Vec::new();
@@ -52,12 +52,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn doubtful_properties_get_a_warning() {
+    fn suspicious_properties_get_a_warning() {
         for (class, users, said) in [
             (STANDARD, "User:CN=a,O=b;User:c", None),
             ("", "", None),
             ("", "User:a", Some("super.users has no effect")),
-            (FORMER[0], "User:a", Some("StandardAuthorizer is used instead")),
+            (LEGACY_CLASSES[0], "User:a", Some("StandardAuthorizer is used instead")),
             (STANDARD, "User:a; User:ANONYMOUS", Some("without a login")),
             (STANDARD, "User:a, User:b", Some("semicolons")),
         ] {

@@ -54,12 +54,12 @@ impl BackupConfig {
     /// Returns whether a topic is backed up only with encryption. `exists` says whether the cluster
     /// has a topic.
     pub fn is_secret(&self, topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
-        self.secret_topics.is_match(topic).unwrap_or(true) || (self.has_default_topics && is_of_workers(topic, exists))
+        self.secret_topics.is_match(topic).unwrap_or(true) || (self.has_default_topics && is_connect_config_topic(topic, exists))
     }
 }
 
 /// Recognizes Connect's config topic by its two siblings, all named after the `group.id`.
-fn is_of_workers(topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
+fn is_connect_config_topic(topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
     let Some((stem, "" | "s" | "-java" | "s-java")) = topic.rsplit_once("config") else { return false };
     [["offsets", "offset"], ["status", "statuses"]].iter().all(|words| words.iter().any(|word| exists(&format!("{stem}{word}"))))
 }

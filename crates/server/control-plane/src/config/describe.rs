@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_described_says_why() {
+    fn invalid_resources_get_an_error_message() {
         assert_eq!(refusal(2, "absent"), (3, Some(String::new())));
         assert_eq!(refusal(2, "a b").0, 17);
         assert_eq!(refusal(4, "2"), (42, Some("Unexpected broker id, expected 1 or empty string, but received 2".to_owned())));

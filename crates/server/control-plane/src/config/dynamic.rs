@@ -25,10 +25,10 @@ use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 
-use super::mentions::Mentions;
+use super::mentions::LoggedWarnings;
 use super::references::{self, resolved};
-use super::{BrokerConfig, Endpoint, stand_ins};
-use crate::config::authorizer::OF_AUTHORIZER;
+use super::{BrokerConfig, Endpoint, fallbacks};
+use crate::config::authorizer::AUTHORIZER_CONFIGS;
 
 type Properties = BTreeMap<String, String>;
 
@@ -73,7 +73,7 @@ type Layers = [BTreeMap<String, Entry>; 2];
 
 /// The stored configs that are individually valid, and the errors to log.
 #[derive(Debug, Default, PartialEq)]
-struct Reading {
+struct ParsedLayers {
     layers: Layers,
     errors: BTreeSet<String>,
     lacks_timestamp_type: bool,
@@ -82,7 +82,7 @@ struct Reading {
 /// What an update remembers, so that the next one repeats neither its work nor its errors.
 #[derive(Debug, Default)]
 struct LastUpdate {
-    seen: Reading,
+    seen: ParsedLayers,
     applied: Layers,
     logged: BTreeSet<String>,
 }
@@ -102,7 +102,7 @@ pub struct Snapshot {
 pub struct DynamicConfig {
     static_config: Arc<BrokerConfig>,
     snapshot: watch::Sender<Arc<Snapshot>>,
-    mentions: Mentions,
+    mentions: LoggedWarnings,
     last_update: Mutex<LastUpdate>,
     lacks_timestamp_type: AtomicBool,
     has_lacked_timestamp_type: AtomicBool,
@@ -118,7 +118,7 @@ impl DynamicConfig {
         DynamicConfig {
             static_config,
             snapshot: watch::Sender::new(Arc::new(snapshot)),
-            mentions: Mentions::default(),
+            mentions: LoggedWarnings::default(),
             last_update: Mutex::default(),
             lacks_timestamp_type: AtomicBool::new(false),
             has_lacked_timestamp_type: AtomicBool::new(false),
@@ -199,7 +199,7 @@ impl DynamicConfig {
             return false;
         }
         last.seen = seen;
-        let Reading { layers: wanted, mut errors, lacks_timestamp_type } = self.read(image, &last.applied, true);
+        let ParsedLayers { layers: wanted, mut errors, lacks_timestamp_type } = self.read(image, &last.applied, true);
         let (layers, current) = match self.config_of(&wanted) {
             Ok(current) => (wanted, Arc::new(current)),
             Err(_) => self.closest(&last.applied, &wanted, &mut errors),
@@ -222,9 +222,9 @@ impl DynamicConfig {
 
     /// Reads the configs that `image` sets for this node. Those in `applied` are resolved again only
     /// with `refresh`, and keep their value if the file behind a reference is missing.
-    fn read(&self, image: &MetadataImage, applied: &Layers, refresh: bool) -> Reading {
+    fn read(&self, image: &MetadataImage, applied: &Layers, refresh: bool) -> ParsedLayers {
         let own = ConfigResource { type_: ConfigResourceType::Broker, name: self.static_config.node_id.to_string() };
-        let mut reading = Reading::default();
+        let mut reading = ParsedLayers::default();
         for (resource, per_broker, scope) in [(ConfigResource::broker_default(), false, "all brokers"), (own, true, "this broker")] {
             let Some(set) = image.configs.resource(&resource) else { continue };
             let at = usize::from(per_broker);
@@ -246,8 +246,8 @@ impl DynamicConfig {
                         known.cloned()
                     }
                     Err(error) => {
-                        let stand_in = stand_ins::of_broker_config(name);
-                        let remark = if decides_timestamps { REFUSES_RECORDS.to_owned() } else { stand_ins::remark(stand_in) };
+                        let stand_in = fallbacks::of_broker_config(name);
+                        let remark = if decides_timestamps { REFUSES_RECORDS.to_owned() } else { fallbacks::remark(stand_in) };
                         reading.errors.insert(format!("a dynamic broker config is ignored: {name} of {scope}: {error}{remark}"));
                         stand_in.map(Entry::literal)
                     }
@@ -294,8 +294,8 @@ impl DynamicConfig {
         }
         for names in &steps {
             let Err(error) = take(names, None) else { continue };
-            let stand_in = names.first().copied().and_then(stand_ins::of_broker_config);
-            let remark = stand_ins::remark(stand_in.filter(|_| take(names, stand_in).is_ok()));
+            let stand_in = names.first().copied().and_then(fallbacks::of_broker_config);
+            let remark = fallbacks::remark(stand_in.filter(|_| take(names, stand_in).is_ok()));
             errors.insert(format!("a dynamic broker config could not be applied: {}: {error}{remark}", names.join(", ")));
         }
         reached
@@ -453,7 +453,7 @@ impl Publisher for DynamicConfig {
 
 /// Returns whether only a restart changes this broker config.
 pub(super) fn is_static(name: &str) -> bool {
-    OF_AUTHORIZER.contains(&name)
+    AUTHORIZER_CONFIGS.contains(&name)
         || super::metrics::is_known(name)
         || super::schema_validation::is_known(name)
         || super::backup::NAMES.contains(&name)
@@ -548,7 +548,7 @@ mod tests {
     }
 
     #[test]
-    fn this_brokers_configs_come_before_those_of_all_and_both_before_the_file() {
+    fn precedence_is_broker_then_cluster_then_file() {
         let node = node(&[("message.max.bytes", "100")]);
         assert_eq!(node.current().message_max_bytes, 100);
         assert!(node.update(&image(&[("", "message.max.bytes", "200")])));
@@ -583,7 +583,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_cannot_be_applied_holds_back_no_other() {
+    fn an_invalid_change_does_not_block_others() {
         let node = node(&[]);
         node.update(&image(&[("", "message.max.bytes", "200")]));
         assert!(node.update(&image(&[("", "message.max.bytes", "300"), ("", "log.roll.ms", "0")])));

@@ -8,7 +8,7 @@ use ottla_log::metadata::config::{self, ConfigValue, ConfigValues};
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_log::storage::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
 
-use super::{BrokerConfig, stand_ins};
+use super::{BrokerConfig, fallbacks};
 
 pub(super) const SKIP_UPLOADED: &str = "follower.fetch.last.tiered.offset.enable";
 
@@ -23,7 +23,7 @@ impl BrokerConfig {
     pub fn log_config(&self, overrides: &BTreeMap<String, String>) -> Arc<LogConfig> {
         let parsed = overrides.iter().filter_map(|(name, text)| {
             let definition = config::topic().get(name)?;
-            Some((definition.name, stand_ins::topic_value(definition, text)?))
+            Some((definition.name, fallbacks::topic_value(definition, text)?))
         });
         let parsed: Vec<_> = parsed.collect();
         if parsed.is_empty() {
@@ -38,7 +38,7 @@ impl BrokerConfig {
     #[doc(hidden)]
     pub fn tier_config(&self, image: &MetadataImage, topic: &str) -> TierConfig {
         let resource = ConfigResource::topic(topic);
-        let own = |name: &str| stand_ins::topic_value(config::topic().get(name)?, image.configs.value(&resource, name)?);
+        let own = |name: &str| fallbacks::topic_value(config::topic().get(name)?, image.configs.value(&resource, name)?);
         let value = |name: &str| own(name).or_else(|| self.topic_values.get(name).cloned()).unwrap_or(ConfigValue::Null);
         let long = |name: &str| value(name).as_i64().unwrap_or(-1);
         let local = |name: &str, whole: &str| if long(name) == -2 { long(whole) } else { long(name) };
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_of_both_sides_agree() {
+    fn broker_defaults_match_log_config_defaults() {
         let config = BrokerConfig::from_properties(&BTreeMap::new()).expect("defaults are valid");
         assert_eq!(*config.log_config(&BTreeMap::new()), LogConfig::default());
     }
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_override_that_is_wrong_is_passed_over() {
+    fn an_invalid_override_is_ignored() {
         let config = BrokerConfig::from_properties(&BTreeMap::new()).expect("defaults are valid");
         let log = config.log_config(&properties(&[("segment.bytes", "1"), ("retention.ms", "5")]));
         assert_eq!((log.segment_bytes, log.retention_ms), (1 << 30, 5));

@@ -9,31 +9,31 @@ use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataIma
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
 
-use super::{BrokerConfig, stand_ins};
+use super::{BrokerConfig, fallbacks};
 
 /// The config warnings that were already logged.
 #[derive(Debug, Default)]
-pub(super) struct Mentions {
+pub(super) struct LoggedWarnings {
     /// Each config is mentioned once, because thousands of topics may have it.
     ignored: Mutex<BTreeSet<String>>,
     /// By broker: the warnings that still apply.
     unapplied: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 
-impl Mentions {
+impl LoggedWarnings {
     pub(super) fn tell<'a>(&self, image: &MetadataImage, node: &BrokerConfig, changed: impl IntoIterator<Item = &'a ConfigResource>) {
         for resource in changed {
             let configs = || image.configs.resource(resource).into_iter().flat_map(|set| set.iter());
-            configs().for_each(|(name, text)| self.tell_if_ignored(resource, name, text));
+            configs().for_each(|(name, text)| self.warn_if_ignored(resource, name, text));
             if resource.type_ == ConfigResourceType::Broker && !validation_backup::is_backup(resource) {
                 let warnings = configs().flat_map(|(name, text)| unapplied::warnings(&resource.name, name, text));
                 let of_secrets = configs().filter_map(|(name, text)| unapplied::warning_of_secret(name, text, node.originals()));
-                self.tell_new(&resource.name, warnings.chain(of_secrets).collect_set());
+                self.warn_new(&resource.name, warnings.chain(of_secrets).collect_set());
             }
         }
     }
 
-    fn tell_new(&self, resource: &str, warnings: BTreeSet<String>) {
+    fn warn_new(&self, resource: &str, warnings: BTreeSet<String>) {
         let mut all = self.unapplied.lock();
         let told = all.entry(resource.to_owned()).or_default();
         for warning in warnings.difference(told) {
@@ -42,7 +42,7 @@ impl Mentions {
         *told = warnings;
     }
 
-    fn tell_if_ignored(&self, resource: &ConfigResource, name: &str, text: &str) {
+    fn warn_if_ignored(&self, resource: &ConfigResource, name: &str, text: &str) {
         let definition = match resource.type_ {
             ConfigResourceType::Topic => config::topic().get(name),
             ConfigResourceType::Group => config::group().get(name),
@@ -54,7 +54,7 @@ impl Mentions {
         // The warning does not contain the value of an unknown config, which may be a secret.
         let said = match definition {
             Some(definition) if resource.type_ == ConfigResourceType::Topic && definition.parse(text).is_err() => {
-                Some(format!("{name}={text} is invalid and is ignored{}", stand_ins::remark(stand_ins::of_topic_config(name))))
+                Some(format!("{name}={text} is invalid and is ignored{}", fallbacks::remark(fallbacks::of_topic_config(name))))
             }
             Some(definition) => definition.no_effect(text).map(|reason| format!("{name}={text} has no effect: {reason}")),
             None if super::is_known(name) => None,

@@ -26,7 +26,7 @@ mod schema;
 #[doc(hidden)]
 pub mod schema_validation;
 mod scrub;
-mod stand_ins;
+mod fallbacks;
 mod structured;
 #[doc(hidden)]
 pub mod tiering;
@@ -663,7 +663,7 @@ fn is_known(name: &str) -> bool {
         || scrub::NAMES.contains(&name)
         || is_open_extension(name)
         || variables::is_known(name)
-        || access_settings::OF_AUTHORIZER.contains(&name)
+        || access_settings::AUTHORIZER_CONFIGS.contains(&name)
         || definition(name).is_some()
         || variables::without_prefixes(name) == FIRST_MESSAGE_TIMEOUT
         || prefixes.iter().any(|prefix| name.starts_with(prefix))
@@ -819,7 +819,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_of_its_own_name_is_advertised() {
+    fn a_custom_named_listener_is_advertised() {
         let config = parse(&[
             ("listeners", "EXT://0.0.0.0:9092,INT://127.0.0.1:9093"),
             ("advertised.listeners", "ext://example.org:19092,INT://127.0.0.1:9093"),
@@ -833,7 +833,7 @@ mod tests {
     }
 
     #[test]
-    fn compressed_batches_are_trusted_only_on_a_clear_word() {
+    fn trusting_compressed_batches_requires_an_explicit_true() {
         assert!(!parse(&[]).expect("valid").trusts_compressed_batches());
         let config = parse(&[(TRUST_COMPRESSED_BATCHES, "True")]).expect("valid");
         assert!(config.trusts_compressed_batches() && config.warnings().is_empty());

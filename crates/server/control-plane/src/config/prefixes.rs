@@ -14,7 +14,7 @@ use super::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, is_
 const KERBEROS_RULES: &str = "sasl.kerberos.principal.to.local.rules";
 
 /// The name prefixes of the configs that restrict access to a listener.
-const GUARDS: [&str; 16] = [
+const RESTRICTIONS: [&str; 16] = [
     "connections.max.reauth.ms",
     "max.connection",
     "sasl.enabled.mechanisms",
@@ -34,7 +34,7 @@ const GUARDS: [&str; 16] = [
 ];
 
 /// Access restrictions whose absence causes no visible error. Near-miss names are rejected.
-const SILENT_GUARDS: [&str; 7] = [
+const SILENT_RESTRICTIONS: [&str; 7] = [
     "authorizer.class.name",
     KERBEROS_RULES,
     "sasl.oauthbearer.expected.audience",
@@ -66,7 +66,7 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
     let is_generated = config.originals().get("listener.security.protocol.map").is_some_and(|map| map.trim() == GENERATED_MAP);
     for (name, value) in config.originals().iter().filter(|(name, _)| !is_generated || *name != GENERATED_SPARE) {
-        let Some(Stray { problem, may_be_meant }) = misspelt(config, name).or_else(|| misdirected(config, name)) else { continue };
+        let Some(UnusedSetting { problem, may_be_meant }) = misspelt(config, name).or_else(|| misdirected(config, name)) else { continue };
         if may_be_meant && !["", "none"].contains(&value.trim()) && !is_left_over(config, name) {
             return Err(ConfigError::Config(format!("{name} would keep nobody out: {problem}; correct the name, or remove the setting")));
         }
@@ -89,36 +89,36 @@ fn is_left_over(config: &BrokerConfig, name: &str) -> bool {
 }
 
 /// A setting that applies to no listener.
-struct Stray {
+struct UnusedSetting {
     problem: String,
     /// Whether it may be meant to restrict access to a listener of this node.
     may_be_meant: bool,
 }
 
 /// Recognizes a misspelling of an access restriction that is not set.
-fn misspelt(config: &BrokerConfig, name: &str) -> Option<Stray> {
+fn misspelt(config: &BrokerConfig, name: &str) -> Option<UnusedSetting> {
     let base = variables::without_prefixes(name);
     if is_known(name) {
         return None;
     }
-    let near = config::suggestion(base, config::broker()).filter(|near| SILENT_GUARDS.contains(near) && is_needed(config, near))?;
+    let near = config::suggestion(base, config::broker()).filter(|near| SILENT_RESTRICTIONS.contains(near) && is_needed(config, near))?;
     let meant = format!("{}{near}", &name[..name.len() - base.len()]);
     let is_set = config.originals().contains_key(&meant);
-    (!is_set).then(|| Stray { problem: format!("it is unknown, and probably means {meant}"), may_be_meant: true })
+    (!is_set).then(|| UnusedSetting { problem: format!("it is unknown, and probably means {meant}"), may_be_meant: true })
 }
 
 /// Recognises a name whose prefix leads to no listener that reads the config.
-fn misdirected(config: &BrokerConfig, name: &str) -> Option<Stray> {
+fn misdirected(config: &BrokerConfig, name: &str) -> Option<UnusedSetting> {
     let lower = name.to_lowercase();
     if !lower.starts_with("listener") {
         return None;
     }
-    let guard = GUARDS.into_iter().find(|guard| lower.contains(&format!(".{guard}")) && is_needed(config, guard));
+    let guard = RESTRICTIONS.into_iter().find(|guard| lower.contains(&format!(".{guard}")) && is_needed(config, guard));
     let could_read = |endpoint: &&Endpoint| guard.is_some_and(|guard| reads(endpoint.security_protocol, guard));
     let readers: Vec<&Endpoint> = config.listeners.iter().filter(could_read).collect();
     let Some((listener, rest)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
         let problem = "the settings of a listener begin with listener.name.NAME. in lower case".to_owned();
-        return guard.map(|_| Stray { problem, may_be_meant: !readers.is_empty() });
+        return guard.map(|_| UnusedSetting { problem, may_be_meant: !readers.is_empty() });
     };
     let own = config.listeners.iter().map(|endpoint| &endpoint.listener).chain(&config.controller_listener_names);
     let mut own: Vec<String> = own.map(|name| name.to_lowercase()).collect();
@@ -136,7 +136,7 @@ fn misdirected(config: &BrokerConfig, name: &str) -> Option<Stray> {
             None => config.protocols.contains_key(&listener.to_uppercase()),
         };
         let is_of_other_node = is_of_other_node && listener == listener.to_lowercase() && is_known(name);
-        return Some(Stray { problem, may_be_meant: !readers.is_empty() && !is_of_other_node });
+        return Some(UnusedSetting { problem, may_be_meant: !readers.is_empty() && !is_of_other_node });
     }
     let base = variables::without_prefixes(name);
     let protocol = config.security_protocol(listener);
@@ -144,12 +144,12 @@ fn misdirected(config: &BrokerConfig, name: &str) -> Option<Stray> {
     if !is_known(base) {
         // Names that do not restrict access are listed with the other unknown configs.
         let problem = format!("a listener has no setting '{rest}'; the name of a SASL mechanism is in lower case, as in scram-sha-256");
-        return (is_known(name) || guard.is_some()).then_some(Stray { problem, may_be_meant: is_read });
+        return (is_known(name) || guard.is_some()).then_some(UnusedSetting { problem, may_be_meant: is_read });
     }
     if !base.starts_with("ssl.") && !base.starts_with("sasl.") && !PER_LISTENER.contains(&base) {
-        return Some(Stray { problem: format!("{base} applies only to the whole node, without a prefix"), may_be_meant: is_read });
+        return Some(UnusedSetting { problem: format!("{base} applies only to the whole node, without a prefix"), may_be_meant: is_read });
     }
-    (!reads(protocol, base)).then(|| Stray { problem: format!("that listener's protocol is {protocol}"), may_be_meant: false })
+    (!reads(protocol, base)).then(|| UnusedSetting { problem: format!("that listener's protocol is {protocol}"), may_be_meant: false })
 }
 
 /// Kerberos rules are required only if a listener has no other mechanism. With GSSAPI and another

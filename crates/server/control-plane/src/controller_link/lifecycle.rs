@@ -24,7 +24,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-use super::news::{News, Place};
+use super::heartbeat_trigger::{HeartbeatTrigger, BrokerLocation};
 use crate::config::BrokerConfig;
 use crate::quorum::{BrokerOptions, ControllerHandle, QuorumLeader};
 
@@ -155,14 +155,14 @@ impl Task {
         let mut refusal = None;
         loop {
             let image = Arc::clone(&images.borrow_and_update());
-            let news = self.news(&image, &leader.borrow_and_update());
-            let pause = if self.controller.broker_epoch() >= 0 && !news.wants_registration() {
+            let trigger = self.trigger(&image, &leader.borrow_and_update());
+            let pause = if self.controller.broker_epoch() >= 0 && !trigger.wants_registration() {
                 // Report this image's offset, because it contains the change that triggered the
                 // heartbeat.
-                self.send_heartbeat(&news, image.provenance.offset).await
+                self.send_heartbeat(&trigger, image.provenance.offset).await
             } else {
                 match self.register().await {
-                    Ok(()) if news.lacks_directories => self.options.heartbeat_interval,
+                    Ok(()) if trigger.lacks_directories => self.options.heartbeat_interval,
                     Ok(()) => continue,
                     // A broker that was registered before goes on trying. Otherwise its heartbeats
                     // would end.
@@ -179,7 +179,7 @@ impl Task {
                 }
             };
             let changed = async {
-                while self.news(&images.borrow_and_update(), &leader.borrow_and_update()) == news {
+                while self.trigger(&images.borrow_and_update(), &leader.borrow_and_update()) == trigger {
                     tokio::select! {
                         Ok(()) = images.changed() => {}
                         Ok(()) = leader.changed() => {}
@@ -191,9 +191,9 @@ impl Task {
         }
     }
 
-    fn news(&self, image: &MetadataImage, leader: &QuorumLeader) -> News {
-        let place = Place { listeners: &self.options.registration.listeners, directories: &self.options.registration.directories };
-        News::new((self.controller.node_id(), self.controller.broker_epoch()), place, image, leader, || (self.options.cordoned)())
+    fn trigger(&self, image: &MetadataImage, leader: &QuorumLeader) -> HeartbeatTrigger {
+        let place = BrokerLocation { listeners: &self.options.registration.listeners, directories: &self.options.registration.directories };
+        HeartbeatTrigger::new((self.controller.node_id(), self.controller.broker_epoch()), place, image, leader, || (self.options.cordoned)())
     }
 
     async fn register(&self) -> Result<(), ErrorCode> {
@@ -239,8 +239,8 @@ impl Task {
     }
 
     /// Sends a heartbeat, and returns how long to wait before the next one.
-    async fn send_heartbeat(&mut self, news: &News, current_metadata_offset: i64) -> Duration {
-        let cordoned_log_dirs = news.cordoned.clone();
+    async fn send_heartbeat(&mut self, trigger: &HeartbeatTrigger, current_metadata_offset: i64) -> Duration {
+        let cordoned_log_dirs = trigger.cordoned.clone();
         let request = BrokerHeartbeatRequest { current_metadata_offset, cordoned_log_dirs, ..self.controller.heartbeat_request() };
         let response = self.controller.heartbeat(request).await;
         let code = ErrorCode::from_code(response.error_code);

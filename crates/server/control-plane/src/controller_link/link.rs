@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use ottla_client::conn::{Connection, ConnectionOptions, RequestError};
 use ottla_client::nodes::{NodeConnections, NodeError, Purpose};
-use ottla_client::troubles::Troubles;
+use ottla_client::outage_log::OutageLog;
 use ottla_controller::refusal::Refuse;
 use ottla_server_common::request_context::{ListenerKind, RequestContext};
 use ottla_wire::common::topic_name::CLUSTER_METADATA;
@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::envelope;
-use super::patience::Patience;
+use super::brief_wait::WaitBreaker;
 
 /// How long a request without a time limit of its own is tried. Source: `BrokerServer`.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
@@ -39,7 +39,7 @@ const MAX_RESPONSE_BYTES: usize = 100 << 20;
 /// A connection without a response for this long is closed (`controller.socket.timeout.ms`).
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a leader may still respond after another one has been elected.
-const OLD_LEADER_PATIENCE: Duration = Duration::from_millis(500);
+const OLD_LEADER_GRACE: Duration = Duration::from_millis(500);
 /// The maximum time that a response waits for its change to be published locally.
 const PUBLICATION_LIMIT: Duration = Duration::from_secs(5);
 
@@ -55,22 +55,22 @@ pub struct QuorumLeader {
 
 /// Why a request to the active controller got no response.
 #[derive(Debug)]
-enum Unanswered {
+enum SendError {
     /// Another attempt may succeed.
     Lost(String),
     Refused(ErrorCode),
 }
 
-impl From<NodeError> for Unanswered {
-    fn from(error: NodeError) -> Unanswered {
+impl From<NodeError> for SendError {
+    fn from(error: NodeError) -> SendError {
         match error {
             NodeError::Request(RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }) => {
-                Unanswered::Refused(ErrorCode::UnsupportedVersion)
+                SendError::Refused(ErrorCode::UnsupportedVersion)
             }
             NodeError::Request(RequestError::Decode { .. } | RequestError::Guarded { .. }) => {
-                Unanswered::Refused(ErrorCode::UnknownServerError)
+                SendError::Refused(ErrorCode::UnknownServerError)
             }
-            error => Unanswered::Lost(error.to_string()),
+            error => SendError::Lost(error.to_string()),
         }
     }
 }
@@ -100,8 +100,8 @@ pub(crate) struct ControllerLink {
     /// The last connection to an active controller in another process.
     last_connection: Arc<Mutex<Option<Connection>>>,
     /// A quorum epoch, and the recent failures of requests to its leader.
-    troubles: Arc<Mutex<(i32, Troubles)>>,
-    patience: Arc<Patience>,
+    troubles: Arc<Mutex<(i32, OutageLog)>>,
+    wait_breaker: Arc<WaitBreaker>,
     /// The offset of the last record that this node has published.
     pub(crate) published_offset: watch::Receiver<i64>,
     /// How long a request without a time limit of its own is tried.
@@ -113,12 +113,12 @@ pub(crate) struct ControllerLink {
 }
 
 /// The search for the active controller for one request.
-pub(crate) struct Search {
+pub(crate) struct LeaderSearch {
     leader: watch::Receiver<QuorumLeader>,
     deadline: Instant,
 }
 
-impl Search {
+impl LeaderSearch {
     /// Waits briefly for a leader change. Returns false on timeout or if the quorum has stopped.
     pub(crate) async fn wait(&mut self) -> bool {
         let left = self.deadline.saturating_duration_since(Instant::now());
@@ -139,7 +139,7 @@ impl ControllerLink {
             connections,
             last_connection: Arc::default(),
             troubles: Arc::default(),
-            patience: Arc::default(),
+            wait_breaker: Arc::default(),
             published_offset,
             time_limit: TIME_LIMIT,
             response_limit: SOCKET_TIMEOUT,
@@ -153,21 +153,21 @@ impl ControllerLink {
         self.client.as_ref().is_none_or(|client| client.listener_kind == ListenerKind::Broker)
     }
 
-    pub(crate) fn search(&self, time_limit: Option<Duration>) -> Search {
-        Search { leader: self.leader.clone(), deadline: Instant::now() + time_limit.unwrap_or(self.time_limit) }
+    pub(crate) fn search(&self, time_limit: Option<Duration>) -> LeaderSearch {
+        LeaderSearch { leader: self.leader.clone(), deadline: Instant::now() + time_limit.unwrap_or(self.time_limit) }
     }
 
-    /// Waits a limited time for background work of the controller; see [`Patience`].
+    /// Waits a limited time for background work of the controller; see [`WaitBreaker`].
     pub(crate) async fn wait_briefly(&self, done: impl Future<Output = ()>) {
         let is_away = || {
             let leader = self.leader.borrow().id;
-            leader < 0 || (leader != self.node_id && self.patience.is_unreachable())
+            leader < 0 || (leader != self.node_id && self.wait_breaker.is_unreachable())
         };
-        self.patience.wait(is_away, done).await;
+        self.wait_breaker.wait(is_away, done).await;
     }
 
     /// Returns the active controller's response, or `None` if this node is the active controller.
-    pub(crate) async fn forward<Q: Refuse>(&self, request: &Q, search: &mut Search) -> Option<Q::Response> {
+    pub(crate) async fn forward<Q: Refuse>(&self, request: &Q, search: &mut LeaderSearch) -> Option<Q::Response> {
         loop {
             let leader = search.leader.borrow_and_update().clone();
             if leader.id == self.node_id {
@@ -179,11 +179,11 @@ impl ControllerLink {
             if let Some((host, port)) = &leader.address {
                 let answered = self.ask((host, *port), request, &leader, search.deadline).await;
                 self.note(&leader, (host, *port), answered.as_ref().err());
-                self.patience.set_unreachable(matches!(answered, Err(Unanswered::Lost(_))));
+                self.wait_breaker.set_unreachable(matches!(answered, Err(SendError::Lost(_))));
                 match answered {
                     Ok(response) => return Some(response),
-                    Err(Unanswered::Refused(code)) => return Some(request.refuse(code)),
-                    Err(Unanswered::Lost(reason)) => log_lost(Q::API, leader.id, &reason),
+                    Err(SendError::Refused(code)) => return Some(request.refuse(code)),
+                    Err(SendError::Lost(reason)) => log_lost(Q::API, leader.id, &reason),
                 }
             }
             if !search.wait().await {
@@ -193,19 +193,19 @@ impl ControllerLink {
     }
 
     /// Logs persistent failures to use the active controller, and the recovery.
-    fn note(&self, asked: &QuorumLeader, address: (&str, u16), failure: Option<&Unanswered>) {
+    fn note(&self, asked: &QuorumLeader, address: (&str, u16), failure: Option<&SendError>) {
         // Do not log failures that a client sees itself, or those of a replaced controller.
         if self.client.is_some() || *self.leader.borrow() != *asked {
             return;
         }
         let mut known = self.troubles.lock();
         if known.0 != asked.epoch {
-            *known = (asked.epoch, Troubles::default());
+            *known = (asked.epoch, OutageLog::default());
         }
         let cause = match failure {
             None => return known.1.succeeded(address),
-            Some(Unanswered::Lost(reason)) => reason.as_str(),
-            Some(Unanswered::Refused(code)) => code.name(),
+            Some(SendError::Lost(reason)) => reason.as_str(),
+            Some(SendError::Refused(code)) => code.name(),
         };
         known.1.failed(address, format!("this node cannot work with the active controller, node {}: {cause}", asked.id));
     }
@@ -216,7 +216,7 @@ impl ControllerLink {
         request: &Q,
         asked: &QuorumLeader,
         deadline: Instant,
-    ) -> Result<Q::Response, Unanswered> {
+    ) -> Result<Q::Response, SendError> {
         // A caller that gives up leaves the connection open until the response is overdue, because
         // others wait for responses on it.
         let response = tokio::select! {
@@ -226,22 +226,22 @@ impl ControllerLink {
         };
         let mut is_active = true;
         response.each_error_code(&mut |code| is_active &= code != ErrorCode::NotController.code());
-        if is_active { Ok(response) } else { Err(Unanswered::Lost("it is not the active controller".to_owned())) }
+        if is_active { Ok(response) } else { Err(SendError::Lost("it is not the active controller".to_owned())) }
     }
 
     /// Waits for the deadline or a leader change, and returns it as an error.
-    async fn give_up(&self, asked: &QuorumLeader, deadline: Instant) -> Unanswered {
+    async fn give_up(&self, asked: &QuorumLeader, deadline: Instant) -> SendError {
         let mut leader = self.leader.clone();
         let replaced = async {
             if leader.wait_for(|now| now != asked).await.is_err() {
                 std::future::pending::<()>().await;
             }
-            sleep(OLD_LEADER_PATIENCE).await;
+            sleep(OLD_LEADER_GRACE).await;
         };
         tokio::select! {
             biased;
-            () = sleep_until(deadline) => Unanswered::Refused(ErrorCode::RequestTimedOut),
-            () = replaced => Unanswered::Lost("another node leads now".to_owned()),
+            () = sleep_until(deadline) => SendError::Refused(ErrorCode::RequestTimedOut),
+            () = replaced => SendError::Lost("another node leads now".to_owned()),
         }
     }
 
@@ -254,13 +254,13 @@ impl ControllerLink {
         }
     }
 
-    async fn connect(&self, api: Api, (host, port): (&str, u16)) -> Result<Connection, Unanswered> {
+    async fn connect(&self, api: Api, (host, port): (&str, u16)) -> Result<Connection, SendError> {
         let connection = self.connections.connection(self.purpose(api), host, port).await.map_err(NodeError::from)?;
         *self.last_connection.lock() = Some(connection.clone());
         Ok(connection)
     }
 
-    async fn exchange<Q: Request>(&self, address: (&str, u16), request: &Q) -> Result<Q::Response, Unanswered> {
+    async fn exchange<Q: Request>(&self, address: (&str, u16), request: &Q) -> Result<Q::Response, SendError> {
         let connection = self.connect(Q::API, address).await?;
         let Some(client) = &self.client else {
             return Ok(connection.send_within(request, self.response_limit).await.map_err(NodeError::from)?);
@@ -270,11 +270,11 @@ impl ControllerLink {
             true => client.api_version,
             false => connection.version_of::<Q>().map_err(NodeError::from)?,
         };
-        let sealed = envelope::seal(client, request, version).map_err(|_| Unanswered::Refused(ErrorCode::UnknownServerError))?;
+        let sealed = envelope::seal(client, request, version).map_err(|_| SendError::Refused(ErrorCode::UnknownServerError))?;
         let response = connection.send_within(&sealed, self.response_limit).await.map_err(NodeError::from)?;
         envelope::open_response::<Q>(response, version).map_err(|code| match code {
-            ErrorCode::NotController => Unanswered::Lost("it is not the active controller".to_owned()),
-            code => Unanswered::Refused(code),
+            ErrorCode::NotController => SendError::Lost("it is not the active controller".to_owned()),
+            code => SendError::Refused(code),
         })
     }
 

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use super::link::QuorumLeader;
 
 /// A request received by the mock. Without a response, the connection is closed.
-pub(crate) struct Asked {
+pub(crate) struct MockRequest {
     header: RequestHeader,
     body: Reader,
     response: Option<Bytes>,
@@ -21,7 +21,7 @@ pub(crate) struct Asked {
     pub(crate) stalls: bool,
 }
 
-impl Asked {
+impl MockRequest {
     /// Answers the request if it is of this type.
     pub(crate) fn on<Q: Request>(&mut self, answer: impl FnOnce(Q) -> Q::Response) {
         let RequestHeader { request_api_key, request_api_version: version, correlation_id, .. } = self.header;
@@ -40,7 +40,7 @@ pub(crate) struct Mock {
 }
 
 impl Mock {
-    pub(crate) async fn start(id: i32, answer: impl Fn(&mut Asked) + Clone + Send + Sync + 'static) -> Mock {
+    pub(crate) async fn start(id: i32, answer: impl Fn(&mut MockRequest) + Clone + Send + Sync + 'static) -> Mock {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         let mut accepting = JoinSet::new();
@@ -55,14 +55,14 @@ impl Mock {
     }
 }
 
-async fn serve(mut stream: TcpStream, answer: impl Fn(&mut Asked)) -> std::io::Result<()> {
+async fn serve(mut stream: TcpStream, answer: impl Fn(&mut MockRequest)) -> std::io::Result<()> {
     loop {
         let size = usize::try_from(stream.read_i32().await?).expect("a size");
         let mut frame = vec![0; size];
         stream.read_exact(&mut frame).await?;
         let mut body = Reader::new(Bytes::from(frame));
         let header = decode_request_header(&mut body).expect("a header");
-        let mut asked = Asked { header, body, response: None, stalls: false };
+        let mut asked = MockRequest { header, body, response: None, stalls: false };
         asked.on(|_: ApiVersionsRequest| ApiVersionsResponse { api_keys: served(), ..Default::default() });
         answer(&mut asked);
         if asked.stalls {

@@ -5,15 +5,15 @@
 //! | [`link`] | requests to a remote active controller |
 //! | [`envelope`] | forwarding of client requests |
 //! | [`lifecycle`] | a broker's registration, heartbeats and shutdown |
-//! | [`news`] | state changes that trigger an immediate heartbeat |
+//! | [`heartbeat_trigger`] | state changes that trigger an immediate heartbeat |
 //! | [`heartbeat_connections`] | the controller's view of which brokers are connected |
 
 pub mod envelope;
 pub mod heartbeat_connections;
 pub mod lifecycle;
 pub mod link;
-pub mod news;
-mod patience;
+pub mod heartbeat_trigger;
+mod brief_wait;
 
 #[cfg(test)]
 mod mock;

@@ -22,7 +22,7 @@ use tokio::sync::{Notify, watch};
 use super::envelope;
 use super::lifecycle::{Lifecycle, LifecycleOptions};
 use super::link::QuorumLeader;
-use super::mock::{Asked, Mock};
+use super::mock::{MockRequest, Mock};
 use crate::quorum::{BrokerOptions, ControllerHandle};
 
 /// Node 1, whose active controller is another node.
@@ -78,7 +78,7 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
     let committed = Arc::new(Notify::new());
     let mock = {
         let committed = Arc::clone(&committed);
-        Mock::start(2, move |asked: &mut Asked| {
+        Mock::start(2, move |asked: &mut MockRequest| {
             asked.on(|request: EnvelopeRequest| {
                 let client = envelope::client(&context(ListenerKind::Controller), &request).expect("a client");
                 assert_eq!((client.principal.to_string().as_str(), client.address.ip().to_string().as_str()), ("User:alice", "10.1.2.3"));
@@ -118,8 +118,8 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
 #[tokio::test]
 async fn a_request_finds_the_next_leader() {
     let old =
-        Mock::start(2, |asked: &mut Asked| asked.on(|request: CreateTopicsRequest| created(&request, ErrorCode::NotController))).await;
-    let new = Mock::start(3, |asked: &mut Asked| {
+        Mock::start(2, |asked: &mut MockRequest| asked.on(|request: CreateTopicsRequest| created(&request, ErrorCode::NotController))).await;
+    let new = Mock::start(3, |asked: &mut MockRequest| {
         asked.on(|request: CreateTopicsRequest| created(&request, ErrorCode::TopicAlreadyExists));
     });
     let new = new.await;
@@ -136,7 +136,7 @@ async fn a_request_finds_the_next_leader() {
 #[tokio::test]
 async fn a_lost_connection_is_made_again() {
     let count = Arc::new(AtomicUsize::new(0));
-    let mock = Mock::start(2, move |asked: &mut Asked| {
+    let mock = Mock::start(2, move |asked: &mut MockRequest| {
         if count.fetch_add(1, Ordering::SeqCst) > 3 {
             asked.on(|request: CreateTopicsRequest| created(&request, ErrorCode::TopicAlreadyExists));
         }
@@ -147,7 +147,7 @@ async fn a_lost_connection_is_made_again() {
 }
 
 #[tokio::test]
-async fn time_runs_out_without_a_leader() {
+async fn a_request_times_out_without_a_leader() {
     let node = node(&QuorumLeader { id: -1, epoch: 1, address: None });
     let response = node.controller.create_topics(CreateTopicsRequest { timeout_ms: 30, ..create("a") }, None).await;
     assert_eq!(codes(&response), [ErrorCode::RequestTimedOut]);
@@ -155,7 +155,7 @@ async fn time_runs_out_without_a_leader() {
 
 #[tokio::test]
 async fn a_controller_does_not_forward_what_its_own_listener_gets() {
-    let mock = Mock::start(2, |asked: &mut Asked| asked.on(|request: CreateTopicsRequest| created(&request, ErrorCode::None))).await;
+    let mock = Mock::start(2, |asked: &mut MockRequest| asked.on(|request: CreateTopicsRequest| created(&request, ErrorCode::None))).await;
     let controller = node(&mock.leader).controller.on_behalf_of(&context(ListenerKind::Controller));
     assert_eq!(codes(&controller.create_topics(create("a"), None).await), [ErrorCode::NotController]);
 }
@@ -176,7 +176,7 @@ fn an_envelope_carries_only_what_brokers_forward() {
 }
 
 #[tokio::test]
-async fn a_broker_registers_until_it_may_and_then_reports_what_it_reads() {
+async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
     let metadata = Arc::new(MetadataCache::new());
     let log = Arc::new(Mutex::new(Vec::new()));
     let registrations = Arc::new(AtomicUsize::new(0));
@@ -192,7 +192,7 @@ async fn a_broker_registers_until_it_may_and_then_reports_what_it_reads() {
     };
     let mock = {
         let (write, log) = (write.clone(), Arc::clone(&log));
-        Mock::start(2, move |asked: &mut Asked| {
+        Mock::start(2, move |asked: &mut MockRequest| {
             asked.on(|request: BrokerRegistrationRequest| {
                 if registrations.fetch_add(1, Ordering::SeqCst) == 0 {
                     return BrokerRegistrationResponse { error_code: ErrorCode::DuplicateBrokerRegistration.code(), ..Default::default() };
@@ -243,9 +243,9 @@ async fn a_broker_registers_until_it_may_and_then_reports_what_it_reads() {
 }
 
 #[tokio::test]
-async fn a_connection_that_stays_silent_is_given_up_although_its_caller_has_left() {
+async fn a_silent_connection_is_closed_even_after_its_caller_gave_up() {
     let heartbeats = Arc::new(AtomicUsize::new(0));
-    let mock = Mock::start(2, move |asked: &mut Asked| {
+    let mock = Mock::start(2, move |asked: &mut MockRequest| {
         let mut is_first = false;
         asked.on(|_: BrokerHeartbeatRequest| {
             is_first = heartbeats.fetch_add(1, Ordering::SeqCst) == 0;

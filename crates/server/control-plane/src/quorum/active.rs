@@ -118,7 +118,7 @@ impl ControllerParameters {
 }
 
 /// The state of this node's controller.
-pub(super) enum Controlling {
+pub(super) enum ControllerState {
     /// Inactive, because this node is not the leader.
     No,
     /// Elected, and waiting for all earlier records to be committed and loaded.
@@ -132,25 +132,25 @@ pub(super) enum Controlling {
 
 /// The batches and responses that a commit releases.
 #[derive(Default)]
-pub(super) struct Taken {
+pub(super) struct CommittedWork {
     pub(super) batches: Vec<ReplayedBatch>,
     pub(super) responses: Vec<WaitingResponse>,
     /// The epoch of this node's controller, if it has just begun to wait for the image.
     pub(super) awaited_in: Option<i32>,
 }
 
-impl Controlling {
+impl ControllerState {
     /// Takes the batches and responses that are committed at `high_watermark`.
-    pub(super) fn take_committed(&mut self, high_watermark: i64) -> Taken {
+    pub(super) fn take_committed(&mut self, high_watermark: i64) -> CommittedWork {
         match self {
-            Controlling::Active(active) => active.take_committed(high_watermark),
-            Controlling::Elected { epoch, epoch_start_offset, is_image_awaited }
+            ControllerState::Active(active) => active.take_committed(high_watermark),
+            ControllerState::Elected { epoch, epoch_start_offset, is_image_awaited }
                 if !*is_image_awaited && high_watermark > *epoch_start_offset =>
             {
                 *is_image_awaited = true;
-                Taken { awaited_in: Some(*epoch), ..Taken::default() }
+                CommittedWork { awaited_in: Some(*epoch), ..CommittedWork::default() }
             }
-            _ => Taken::default(),
+            _ => CommittedWork::default(),
         }
     }
 }
@@ -337,14 +337,14 @@ impl ActiveController {
     }
 
     /// Takes the committed batches and their responses, and logs their decisions.
-    fn take_committed(&mut self, high_watermark: i64) -> Taken {
+    fn take_committed(&mut self, high_watermark: i64) -> CommittedWork {
         let decisions = self.decisions.iter().take_while(|(offset, _)| *offset < high_watermark).count();
         self.decisions.drain(..decisions).for_each(|(offset, decision)| decision.log(offset));
         let batches = self.uncommitted.iter().take_while(|batch| batch.base_offset < high_watermark).count();
         let responses = self.responses.iter().take_while(|(end_offset, _)| *end_offset <= high_watermark).count();
         let batches = self.uncommitted.drain(..batches).collect();
         let responses = self.responses.drain(..responses).map(|(_, response)| response).collect();
-        Taken { batches, responses, awaited_in: None }
+        CommittedWork { batches, responses, awaited_in: None }
     }
 
     /// Ends the controller: the operations that still wait get this error.

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn only_as_much_goes_as_the_size_asks_for() {
+    fn size_retention_deletes_only_what_is_needed() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let (mut log, snapshots) = log(dir.path());
         let whole = log.size_bytes();
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn old_snapshots_go_but_the_newest_stays() {
+    fn time_retention_keeps_the_newest_snapshot() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let (mut log, snapshots) = log(dir.path());
         let policy = SnapshotPolicy { retention_bytes: -1, retention_ms: 5000, ..SnapshotPolicy::default() };
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_snapshot_that_cannot_be_read_stops_nobody() {
+    fn an_unreadable_old_snapshot_is_not_fatal() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let (mut log, snapshots) = log(dir.path());
         let path = dir.path().join(METADATA_DIR).join(SnapshotId { end_offset: 10, epoch: 1 }.file_name());

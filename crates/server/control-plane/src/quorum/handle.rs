@@ -9,7 +9,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::description::QuorumDescription;
-use super::measures::{Measuring, QuorumMeasures};
+use super::measures::{MetricsRecorder, QuorumMeasures};
 use super::messages::RaftMessage;
 use super::snapshot_files::SnapshotFiles;
 use crate::controller_link::link::ControllerLink;
@@ -18,7 +18,7 @@ pub use crate::controller_link::link::QuorumLeader;
 use crate::controller_link::link::connection_options;
 use ottla_server_common::request_context::RequestContext;
 
-use crate::controller_link::news;
+use crate::controller_link::heartbeat_trigger;
 #[cfg(test)]
 use ottla_client::nodes::NodeConnections;
 use ottla_client::nodes::Purpose;
@@ -37,7 +37,7 @@ use ottla_wire::protocol::messages::*;
 /// How often a broker that wants to stop asks whether it may.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a request on a controller listener waits for its change to be published.
-const PUBLICATION_PATIENCE: Duration = Duration::from_secs(1);
+const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An operation that waits for the controller.
 pub(super) struct SubmittedOperation {
@@ -79,7 +79,7 @@ pub struct ControllerHandle {
     pub(super) link: ControllerLink,
     pub(super) failure: watch::Receiver<Option<String>>,
     pub(super) refused_leaders: Arc<AtomicU64>,
-    pub(super) measuring: Arc<Measuring>,
+    pub(super) measuring: Arc<MetricsRecorder>,
 }
 
 impl std::fmt::Debug for ControllerHandle {
@@ -88,7 +88,7 @@ impl std::fmt::Debug for ControllerHandle {
     }
 }
 
-struct Answer<R> {
+struct RoutedResponse<R> {
     response: R,
     /// Whether the active controller is another node.
     is_remote: bool,
@@ -128,7 +128,7 @@ impl ControllerHandle {
 
     /// Sends `request` to the active controller and waits for the response. The controller in this
     /// process receives it as `operation(request)`.
-    async fn ask<Q>(&self, request: Q, quota: Option<PartitionChangeQuota>, operation: impl Fn(Q) -> Operation) -> Answer<Q::Response>
+    async fn ask<Q>(&self, request: Q, quota: Option<PartitionChangeQuota>, operation: impl Fn(Q) -> Operation) -> RoutedResponse<Q::Response>
     where
         Q: Refuse,
         Q::Response: TryFrom<OperationResponse>,
@@ -139,14 +139,14 @@ impl ControllerHandle {
         let mut next = Some(first);
         loop {
             if let Some(response) = self.link.forward(&request, &mut search).await {
-                return Answer { response, is_remote: true };
+                return RoutedResponse { response, is_remote: true };
             }
             let operation = next.take().unwrap_or_else(|| operation(request.clone()));
             let response = self.submit(operation, quota.as_ref().map(shared)).await;
             // This node has become the leader but is not active yet, or it has lost the leadership.
             let is_inactive = response == Err(ErrorCode::NotController);
             if !is_inactive || !self.link.may_forward() || !search.wait().await {
-                return Answer { response: response_or_refusal(response, &request), is_remote: false };
+                return RoutedResponse { response: response_or_refusal(response, &request), is_remote: false };
             }
         }
     }
@@ -168,12 +168,12 @@ impl ControllerHandle {
         Q: Refuse,
         Q::Response: TryFrom<OperationResponse>,
     {
-        let Answer { response, is_remote } = self.ask(request, quota, operation).await;
+        let RoutedResponse { response, is_remote } = self.ask(request, quota, operation).await;
         let mut has_succeeded = false;
         response.each_error_code(&mut |code| has_succeeded |= code == ErrorCode::None.code());
         match (has_succeeded, is_remote, self.link.may_forward()) {
             (true, true, true) => self.link.catch_up().await,
-            (true, false, false) => drop(tokio::time::timeout(PUBLICATION_PATIENCE, self.published()).await),
+            (true, false, false) => drop(tokio::time::timeout(PUBLICATION_TIMEOUT, self.published()).await),
             _ => {}
         }
         response
@@ -308,7 +308,7 @@ impl ControllerHandle {
 
     /// Reports the directories of this broker's replicas, as `(topic, partition, directory)`.
     pub async fn assign_directories(&self, replicas: &[(Uuid, i32, Uuid)]) -> AssignReplicasToDirsResponse {
-        let request = news::directories_request((self.link.node_id, self.broker_epoch()), replicas);
+        let request = heartbeat_trigger::directories_request((self.link.node_id, self.broker_epoch()), replicas);
         self.assign_replicas_to_directories(request).await
     }
 

@@ -27,7 +27,7 @@ pub struct QuorumMeasures {
 
 /// The quorum metrics, written by the quorum thread and read by others.
 #[derive(Debug, Default)]
-pub(super) struct Measuring(Mutex<State>);
+pub(super) struct MetricsRecorder(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -47,7 +47,7 @@ struct State {
     caught_up_until_ms: u64,
 }
 
-impl Measuring {
+impl MetricsRecorder {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock()
     }

@@ -17,7 +17,7 @@ pub type Address = (String, u16);
 /// A Raft-level message, as opposed to a controller operation.
 pub(super) enum RaftMessage {
     Request(PeerRequest),
-    Answer(PeerAnswer),
+    Answer(PeerResponse),
     /// The feed has published everything before `epoch`, whose controller starts from this image.
     ImagePublished {
         epoch: i32,
@@ -95,13 +95,13 @@ pub struct LeaderAnswer {
 }
 
 /// A peer's response to a request of this node.
-pub(super) struct PeerAnswer {
+pub(super) struct PeerResponse {
     /// The leader that the answer names, and its address.
     pub(super) leader: Option<(i32, Address)>,
-    pub(super) content: AnswerContent,
+    pub(super) content: ResponseBody,
 }
 
-pub(super) enum AnswerContent {
+pub(super) enum ResponseBody {
     Vote {
         from: i32,
         epoch: i32,
@@ -120,7 +120,7 @@ pub(super) enum AnswerContent {
     Fetch {
         number: u64,
         asked: FetchAsked,
-        answer: Result<FetchAnswer, NoAnswer>,
+        answer: Result<FetchAnswer, NoResponse>,
     },
     /// The answer to the fetch with this number; `None` if the node could not be reached.
     SnapshotPart {
@@ -131,7 +131,7 @@ pub(super) enum AnswerContent {
 
 /// Why a node did not answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum NoAnswer {
+pub(super) enum NoResponse {
     /// No process listens at its address.
     Refused,
     Lost,

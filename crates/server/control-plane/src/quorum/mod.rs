@@ -43,8 +43,8 @@ pub mod refusal;
 mod segments;
 mod snapshot_files;
 pub mod sole_node;
-mod stored;
-mod story;
+mod stored_state;
+mod event_log;
 mod thread;
 
 use std::path::PathBuf;
@@ -65,14 +65,14 @@ pub use self::metadata_log::{METADATA_DIR, METADATA_TOPIC_ID, MetadataLogConfig}
 use self::peers::{PeerOptions, Peers};
 pub use self::snapshot_files::SnapshotFileError;
 #[doc(hidden)]
-pub use self::stored::StoredMetadata;
+pub use self::stored_state::StoredMetadata;
 use ottla_client::nodes::NodeConnections;
 use ottla_controller::topic_policy::TopicPolicy;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 
-use self::stored::StoredQuorum;
+use self::stored_state::StoredQuorum;
 use self::thread::{OpenedQuorum, QuorumThread};
 use crate::controller_link::link::ControllerLink;
 use crate::schema_validation::registry;
@@ -285,7 +285,7 @@ impl Quorum {
         let StoredQuorum { local, whole, bootstrap, .. } = StoredQuorum::read(options, log_dirs)?;
         let image = whole.loader.next().clone();
         let is_alone = whole.voters.latest().is_some_and(|voters| voters.is_only(local));
-        Ok(StoredMetadata { users: stored::users(&image, &bootstrap), image, is_alone })
+        Ok(StoredMetadata { users: stored_state::users(&image, &bootstrap), image, is_alone })
     }
 
     /// Sets the rules that this node enforces while it is the active controller.
@@ -323,7 +323,7 @@ impl Quorum {
         // From here on this node may change the directory.
         fs::create_dir_all(&metadata_dir)?;
         snapshots.remove_unfinished()?;
-        read.remove_the_rest(&metadata_dir)?;
+        read.remove_leftovers(&metadata_dir)?;
         snapshots.delete_before(read.start_offset)?;
         let oldest = snapshot_ids.iter().map(|id| id.end_offset).find(|&offset| offset >= read.start_offset).unwrap_or(0);
         let mut log = MetadataLog::open(dir, oldest, &options.log_config, Arc::clone(&options.clock))?;
@@ -450,7 +450,7 @@ impl Quorum {
 
     #[doc(hidden)]
     pub fn stored_users(&self) -> ScramImage {
-        stored::users(&self.image, &self.parts.controller.bootstrap)
+        stored_state::users(&self.image, &self.parts.controller.bootstrap)
     }
 
     /// Returns what this node reports of itself as a controller.

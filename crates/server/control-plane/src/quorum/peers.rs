@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_client::nodes::{NodeConnections, NodeError, Purpose};
-use ottla_client::troubles::Troubles;
+use ottla_client::outage_log::OutageLog;
 use ottla_log::raft::election::{VoteAnswer, VoteAsked};
 use ottla_log::raft::fetching::FetchAsked;
 use ottla_log::raft::snapshot::SnapshotId;
@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::handle::Message;
-use super::messages::{Address, AnswerContent, NoAnswer, PeerAnswer, RaftMessage};
+use super::messages::{Address, ResponseBody, NoResponse, PeerResponse, RaftMessage};
 
 /// The first version of Vote that knows pre-votes (KIP-996).
 const PRE_VOTE_VERSION: i16 = 2;
@@ -49,7 +49,7 @@ pub(super) struct PeerOptions {
 
 /// A Vote, BeginQuorumEpoch or EndQuorumEpoch request for a voter.
 #[derive(Debug, Clone)]
-pub(super) enum Notice {
+pub(super) enum ElectionRequest {
     Vote(VoteAsked),
     /// BeginQuorumEpoch.
     Leading {
@@ -66,23 +66,23 @@ pub(super) enum Notice {
 #[derive(Debug, Clone)]
 struct Delivery {
     to: ReplicaKey,
-    notice: Notice,
+    notice: ElectionRequest,
     /// The node is not tried again after this time.
     until: Instant,
 }
 
 /// Sends requests to peers and passes their responses to the quorum thread.
-struct Line {
+struct PeerChannel {
     options: PeerOptions,
     connections: Arc<NodeConnections>,
     /// Tracks peers that accept connections but time out or reject this node.
-    unhelpful: Troubles,
+    failing_peers: OutageLog,
     thread: Weak<Sender<Message>>,
 }
 
 pub(super) struct Peers {
     runtime: Handle,
-    line: Arc<Line>,
+    line: Arc<PeerChannel>,
     /// The newest notice for each voter, and where the voter listens.
     deliveries: BTreeMap<i32, (Address, watch::Sender<Option<Delivery>>)>,
 }
@@ -91,13 +91,13 @@ impl Peers {
     pub(super) fn new(runtime: Handle, options: PeerOptions, connections: Arc<NodeConnections>, thread: Weak<Sender<Message>>) -> Peers {
         Peers {
             runtime,
-            line: Arc::new(Line { options, connections, unhelpful: Troubles::default(), thread }),
+            line: Arc::new(PeerChannel { options, connections, failing_peers: OutageLog::default(), thread }),
             deliveries: BTreeMap::new(),
         }
     }
 
-    /// Sends a request to a voter, and retries for `patience` while it is unreachable.
-    pub(super) fn notify(&mut self, to: ReplicaKey, address: Address, notice: Notice, patience: Duration) {
+    /// Sends a request to a voter, and retries for `retry_timeout` while it is unreachable.
+    pub(super) fn notify(&mut self, to: ReplicaKey, address: Address, notice: ElectionRequest, retry_timeout: Duration) {
         let is_known = self.deliveries.get(&to.id).is_some_and(|(known, _)| *known == address);
         if !is_known {
             let (sender, receiver) = watch::channel(None);
@@ -105,7 +105,7 @@ impl Peers {
             self.deliveries.insert(to.id, (address, sender));
         }
         if let Some((_, deliveries)) = self.deliveries.get(&to.id) {
-            deliveries.send_replace(Some(Delivery { to, notice, until: Instant::now() + patience }));
+            deliveries.send_replace(Some(Delivery { to, notice, until: Instant::now() + retry_timeout }));
         }
     }
 
@@ -116,11 +116,11 @@ impl Peers {
             let request = forms::fetch_request(&line.options, &asked, high_watermark);
             let response = line.exchange(Purpose::Metadata, (&host, port), &request).await;
             let (leader, answer) = match response {
-                Ok(response) => forms::fetch_answer(response).map_or((None, Err(NoAnswer::Lost)), |(leader, answer)| (leader, Ok(answer))),
-                Err(NodeError::Unreachable(failures)) if failures.is_refused() => (None, Err(NoAnswer::Refused)),
-                Err(_) => (None, Err(NoAnswer::Lost)),
+                Ok(response) => forms::fetch_answer(response).map_or((None, Err(NoResponse::Lost)), |(leader, answer)| (leader, Ok(answer))),
+                Err(NodeError::Unreachable(failures)) if failures.is_refused() => (None, Err(NoResponse::Refused)),
+                Err(_) => (None, Err(NoResponse::Lost)),
             };
-            line.tell(leader, AnswerContent::Fetch { number, asked, answer });
+            line.tell(leader, ResponseBody::Fetch { number, asked, answer });
         }));
     }
 
@@ -132,7 +132,7 @@ impl Peers {
             let response = line.call(Purpose::Metadata, (&host, port), &request).await;
             let read = response.and_then(forms::snapshot_part);
             let (leader, part) = read.map_or((None, None), |(leader, part)| (leader, Some(part)));
-            line.tell(leader, AnswerContent::SnapshotPart { number, part });
+            line.tell(leader, ResponseBody::SnapshotPart { number, part });
         }));
     }
 
@@ -149,7 +149,7 @@ impl Peers {
             }
             match error {
                 // A leader of an older release cannot upgrade kraft.version, and needs no report.
-                ErrorCode::None | ErrorCode::UnsupportedVersion => line.tell(None, AnswerContent::VoterUpdate { epoch }),
+                ErrorCode::None | ErrorCode::UnsupportedVersion => line.tell(None, ResponseBody::VoterUpdate { epoch }),
                 _ => tracing::info!(error = error.name(), "the leader has not accepted this voter's address and directory yet"),
             }
         }));
@@ -182,7 +182,7 @@ impl Peers {
 }
 
 /// Delivers the notices for one voter, one after the other.
-async fn deliver(line: Arc<Line>, address: Address, mut deliveries: watch::Receiver<Option<Delivery>>) {
+async fn deliver(line: Arc<PeerChannel>, address: Address, mut deliveries: watch::Receiver<Option<Delivery>>) {
     while deliveries.changed().await.is_ok() {
         loop {
             let newest = deliveries.borrow_and_update().clone();
@@ -192,8 +192,8 @@ async fn deliver(line: Arc<Line>, address: Address, mut deliveries: watch::Recei
                 break;
             }
             if Instant::now() >= until {
-                if matches!(notice, Notice::Resigned { .. }) {
-                    line.tell(None, AnswerContent::Resignation(None));
+                if matches!(notice, ElectionRequest::Resigned { .. }) {
+                    line.tell(None, ResponseBody::Resignation(None));
                 }
                 break;
             }
@@ -202,21 +202,21 @@ async fn deliver(line: Arc<Line>, address: Address, mut deliveries: watch::Recei
     }
 }
 
-impl Line {
+impl PeerChannel {
     /// Sends a notice and passes the answer on. Returns whether there was one.
-    async fn notify(&self, to: ReplicaKey, address: &Address, notice: &Notice) -> bool {
+    async fn notify(&self, to: ReplicaKey, address: &Address, notice: &ElectionRequest) -> bool {
         let (host, port) = (address.0.as_str(), address.1);
         let answered = match notice {
-            Notice::Vote(asked) => self.ask_for_vote(to, (host, port), asked).await,
-            Notice::Leading { epoch } => {
+            ElectionRequest::Vote(asked) => self.ask_for_vote(to, (host, port), asked).await,
+            ElectionRequest::Leading { epoch } => {
                 let request = forms::begin_quorum_epoch_request(&self.options, to, *epoch);
                 let answer = self.call(Purpose::Votes, (host, port), &request).await.and_then(forms::begin_quorum_epoch_answer);
-                answer.map(|(leader, answer)| (leader, AnswerContent::Announcement(answer)))
+                answer.map(|(leader, answer)| (leader, ResponseBody::Announcement(answer)))
             }
-            Notice::Resigned { epoch, successors } => {
+            ElectionRequest::Resigned { epoch, successors } => {
                 let request = forms::end_quorum_epoch_request(&self.options, *epoch, successors);
                 let answer = self.call(Purpose::Votes, (host, port), &request).await.and_then(forms::end_quorum_epoch_answer);
-                answer.map(|(leader, answer)| (leader, AnswerContent::Resignation(Some(answer))))
+                answer.map(|(leader, answer)| (leader, ResponseBody::Resignation(Some(answer))))
             }
         };
         let is_answered = answered.is_some();
@@ -231,11 +231,11 @@ impl Line {
         to: ReplicaKey,
         (host, port): (&str, u16),
         asked: &VoteAsked,
-    ) -> Option<(Option<(i32, Address)>, AnswerContent)> {
+    ) -> Option<(Option<(i32, Address)>, ResponseBody)> {
         let connection = self.connections.connection(Purpose::Votes, host, port).await.ok()?;
         let answer = |(leader, answer)| {
             let VoteAsked { epoch, pre_vote, .. } = *asked;
-            (leader, AnswerContent::Vote { from: to.id, epoch, pre_vote, answer })
+            (leader, ResponseBody::Vote { from: to.id, epoch, pre_vote, answer })
         };
         if asked.pre_vote && connection.version_of::<VoteRequest>().is_ok_and(|version| version < PRE_VOTE_VERSION) {
             let unsupported = VoteAnswer { error: ErrorCode::UnsupportedVersion, epoch: -1, leader_id: None, granted: false };
@@ -272,16 +272,16 @@ impl Line {
         }
         match cause {
             Some(cause) => {
-                self.unhelpful.failed((host, port), format!("this node cannot work with the controller at {host}:{port}: {cause}"))
+                self.failing_peers.failed((host, port), format!("this node cannot work with the controller at {host}:{port}: {cause}"))
             }
-            None => self.unhelpful.succeeded((host, port)),
+            None => self.failing_peers.succeeded((host, port)),
         }
     }
 
-    fn tell(&self, leader: Option<(i32, Address)>, content: AnswerContent) {
+    fn tell(&self, leader: Option<(i32, Address)>, content: ResponseBody) {
         // The thread has ended if nobody needs it any more.
         if let Some(thread) = self.thread.upgrade() {
-            let _ = thread.send(Message::Raft(RaftMessage::Answer(PeerAnswer { leader, content })));
+            let _ = thread.send(Message::Raft(RaftMessage::Answer(PeerResponse { leader, content })));
         }
     }
 }

@@ -37,7 +37,7 @@ pub(super) struct ReadLog {
 
 impl ReadLog {
     /// Removes leftover segments and bytes, which recovery would adopt or truncate at.
-    pub(super) fn remove_the_rest(&self, dir: &Path) -> Result<(), StorageError> {
+    pub(super) fn remove_leftovers(&self, dir: &Path) -> Result<(), StorageError> {
         for (path, size_bytes) in &self.overlong {
             let file = fs::open_for_writing(path)?;
             fs::set_len(&file, path, *size_bytes)?;
@@ -57,7 +57,7 @@ impl ReadLog {
 }
 
 /// Segments that follow each other without a gap.
-struct Run {
+struct SegmentRun {
     /// The index of the first one.
     first: usize,
     start_offset: i64,
@@ -68,9 +68,9 @@ struct Run {
     lengths: Vec<Option<u64>>,
 }
 
-impl Run {
-    fn new(first: usize, start_offset: i64, snapshot: SnapshotId) -> Run {
-        Run { first, start_offset, end_offset: start_offset, continues: start_offset == snapshot.end_offset, lengths: Vec::new() }
+impl SegmentRun {
+    fn new(first: usize, start_offset: i64, snapshot: SnapshotId) -> SegmentRun {
+        SegmentRun { first, start_offset, end_offset: start_offset, continues: start_offset == snapshot.end_offset, lengths: Vec::new() }
     }
 }
 
@@ -81,7 +81,7 @@ pub(super) fn read(
     mut load: impl FnMut(LogBatch) -> Result<(), QuorumError>,
 ) -> Result<ReadLog, QuorumError> {
     let mut segments = list(dir)?;
-    let mut run = Run::new(0, segments.first().map_or(snapshot.end_offset, |(base_offset, _)| *base_offset), snapshot);
+    let mut run = SegmentRun::new(0, segments.first().map_or(snapshot.end_offset, |(base_offset, _)| *base_offset), snapshot);
     let (mut size_bytes, mut is_stale) = (0, false);
     for (index, (base_offset, path)) in segments.iter().enumerate() {
         if *base_offset != run.end_offset {
@@ -89,7 +89,7 @@ pub(super) fn read(
                 break;
             }
             // The snapshot holds everything up to this segment, so nothing is missing.
-            (run, is_stale) = (Run::new(index, *base_offset, snapshot), false);
+            (run, is_stale) = (SegmentRun::new(index, *base_offset, snapshot), false);
         }
         let file = LogFile::open(path)?;
         let (mut batches, mut length) = (file.batches(0, file.size_bytes()), 0);
@@ -124,7 +124,7 @@ pub(super) fn read(
         return Err(QuorumError::NoSnapshot { start_offset: run.start_offset });
     }
     if !run.continues {
-        run = Run::new(0, snapshot.end_offset, snapshot);
+        run = SegmentRun::new(0, snapshot.end_offset, snapshot);
     }
     let kept: Vec<_> = segments.drain(run.first..run.first + run.lengths.len()).collect();
     // Recovery truncates the last segment itself.

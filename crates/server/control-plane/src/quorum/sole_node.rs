@@ -150,7 +150,7 @@ mod tests {
     use ottla_wire::common::uuid::Uuid;
 
     #[test]
-    fn a_quorum_state_may_know_this_node_only() {
+    fn a_quorum_state_that_names_other_nodes_is_rejected() {
         let check = |leader_id: Option<i32>, voted: Option<i32>, voters: &[i32]| {
             let voted = voted.map(|id| ReplicaKey { id, directory_id: Uuid::ZERO });
             check_quorum_state(Path::new("D/quorum-state"), &QuorumState { epoch: 7, leader_id, voted }, voters, 1)

@@ -98,7 +98,7 @@ impl Node {
 }
 
 #[tokio::test]
-async fn an_answer_comes_after_its_publication() {
+async fn a_response_is_sent_after_its_change_is_published() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let node = Node::start(dir.path(), 1, SnapshotPolicy::default(), -1).expect("started");
     assert!(node.cache.image().cluster.is_active(1), "the broker is unfenced on return");
@@ -131,7 +131,7 @@ async fn a_broker_with_many_partitions_hands_them_over_in_several_batches() {
 }
 
 #[tokio::test]
-async fn operations_that_come_together_are_all_answered() {
+async fn concurrent_operations_all_get_responses() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let node = Arc::new(Node::start(dir.path(), 2, SnapshotPolicy::default(), -1).expect("started"));
     let tasks: Vec<_> = (0..100)
@@ -258,7 +258,7 @@ fn try_copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
 }
 
 #[tokio::test]
-async fn a_record_from_the_future_stops_the_node_with_its_reason() {
+async fn a_record_of_a_newer_release_stops_the_node_with_an_error() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let node = Node::start(dir.path(), 9, SnapshotPolicy::default(), -1).expect("started");
     let end_offset = node.handle.describe_quorum().await.expect("alive").log_end_offset;
@@ -277,7 +277,7 @@ async fn a_record_from_the_future_stops_the_node_with_its_reason() {
 }
 
 #[tokio::test]
-async fn an_operation_whose_time_is_up_changes_nothing() {
+async fn an_expired_operation_changes_nothing() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let node = Node::start(dir.path(), 11, SnapshotPolicy::default(), -1).expect("started");
     let topic = CreatableTopic { name: "late".to_owned(), num_partitions: 1, replication_factor: 1, ..Default::default() };

@@ -45,21 +45,21 @@ use ottla_wire::protocol::messages::*;
 use tokio::sync::{oneshot, watch};
 
 use self::answering::WaitingFetch;
-use self::following::Fetching;
-use super::active::{ControllerParameters, Controlling, Taken};
+use self::following::FetchState;
+use super::active::{ControllerParameters, ControllerState, CommittedWork};
 use super::cleaning;
 use super::committed_offset::CommittedOffset;
 use super::description::QuorumDescription;
 use super::feed::{Committed, Feed, WaitingResponse};
 use super::handle::{Message, QuorumLeader};
-use super::measures::Measuring;
+use super::measures::MetricsRecorder;
 use super::messages::{Address, RaftMessage};
 use super::metadata_log::MetadataLog;
-use super::peers::{Notice, Peers};
+use super::peers::{ElectionRequest, Peers};
 use super::recovery::RecoveredMetadata;
 use super::snapshot_files::SnapshotFiles;
-use super::stored::QUORUM_STATE;
-use super::story::Story;
+use super::stored_state::QUORUM_STATE;
+use super::event_log::QuorumEventLog;
 use super::{BrokerOptions, QuorumError};
 
 /// The largest number of operations that share one fsync.
@@ -67,7 +67,7 @@ const MAX_OPERATIONS_TOGETHER: usize = 256;
 /// How often old snapshots are deleted.
 const CLEANING_INTERVAL_MS: u64 = 60_000;
 /// The timeout for each step of a leader's shutdown: replication, then EndQuorumEpoch.
-const RESIGNATION_PATIENCE_MS: u64 = 1000;
+const RESIGNATION_TIMEOUT_MS: u64 = 1000;
 
 /// Receives the committed records. During the start the records go directly to the feed, so that
 /// everything is published before the node continues. Later they go to the feed's thread.
@@ -103,10 +103,10 @@ pub(super) struct QuorumThread {
     pub(super) failure: watch::Sender<Option<String>>,
     /// How many leaders this node has refused because they lack committed records.
     pub(super) refused_leaders: Arc<AtomicU64>,
-    pub(super) measuring: Arc<Measuring>,
+    pub(super) measuring: Arc<MetricsRecorder>,
 
-    story: Story,
-    controlling: Controlling,
+    event_log: QuorumEventLog,
+    controlling: ControllerState,
     controller: ControllerParameters,
     pub(super) broker_epoch: Arc<AtomicI64>,
 
@@ -129,7 +129,7 @@ pub(super) struct QuorumThread {
     rounds_without_leader: u64,
     /// The last leader that another node named, and its address.
     named_leader: Option<(i32, Address)>,
-    fetching: Fetching,
+    fetching: FetchState,
     waiting_fetches: Vec<WaitingFetch>,
     /// The offset of the last change of the voters, while its request waits for the answer.
     voter_change: Option<(i64, oneshot::Sender<Result<(), VoterChangeRefusal>>)>,
@@ -214,9 +214,9 @@ impl QuorumThread {
             kraft_version: Arc::new(AtomicI16::new(kraft_version)),
             failure: watch::Sender::new(None),
             refused_leaders: Arc::default(),
-            story: Story::default(),
+            event_log: QuorumEventLog::default(),
             measuring: Arc::default(),
-            controlling: Controlling::No,
+            controlling: ControllerState::No,
             controller: parts.controller,
             broker_epoch: Arc::new(AtomicI64::new(-1)),
             peers,
@@ -230,7 +230,7 @@ impl QuorumThread {
             next_vote_check_ms: now,
             rounds_without_leader: 0,
             named_leader: None,
-            fetching: Fetching::default(),
+            fetching: FetchState::default(),
             waiting_fetches: Vec::new(),
             voter_change: None,
             published_high_watermark: 0,
@@ -250,7 +250,7 @@ impl QuorumThread {
     /// early, because the node accepts connections only after all publishers have returned.
     pub(super) fn start_alone(&mut self, broker: Option<BrokerOptions>) -> Result<(), QuorumError> {
         self.handle(Event::Tick)?;
-        let (FeedHandle::Starting(feed), &Controlling::Elected { epoch, .. }) = (&self.feed, &self.controlling) else {
+        let (FeedHandle::Starting(feed), &ControllerState::Elected { epoch, .. }) = (&self.feed, &self.controlling) else {
             return Err(QuorumError::NotOnlyVoter { node_id: self.node_id });
         };
         // All that is in the log of the only voter is committed.
@@ -260,12 +260,12 @@ impl QuorumThread {
             self.register_broker(&broker)?;
         }
         self.commit()?;
-        self.tell_leader();
+        self.publish_leader();
         Ok(())
     }
 
     fn register_broker(&mut self, broker: &BrokerOptions) -> Result<(), QuorumError> {
-        let Controlling::Active(active) = &mut self.controlling else { return Ok(()) };
+        let ControllerState::Active(active) = &mut self.controlling else { return Ok(()) };
         // The process of the broker's last session no longer runs, so the session can end now.
         // Differs: Kafka's combined node waits until the session expires if it was killed.
         active.controller.expire_session(self.node_id);
@@ -351,7 +351,7 @@ impl QuorumThread {
     fn serve(&mut self, messages: &Receiver<Message>) -> Result<Option<oneshot::Sender<()>>, QuorumError> {
         loop {
             self.follow();
-            self.tell_leader();
+            self.publish_leader();
             let wait = self.next_deadline_ms().saturating_sub(self.clock.monotonic_ms());
             let mut message = match messages.recv_timeout(Duration::from_millis(wait)) {
                 Ok(message) => Some(message),
@@ -367,7 +367,7 @@ impl QuorumThread {
                 }
             }
             self.commit()?;
-            if let Some(reply) = self.close_further()? {
+            if let Some(reply) = self.advance_shutdown()? {
                 return Ok(Some(reply));
             }
             self.tick()?;
@@ -375,24 +375,24 @@ impl QuorumThread {
     }
 
     /// Schema validation and feature levels depend on the voters, which only the Raft engine knows.
-    fn maybe_tell_of_voters(&mut self, operation: &Operation) {
+    fn maybe_update_voters(&mut self, operation: &Operation) {
         let needs_voters = matches!(
             operation,
             Operation::CreateTopics(_) | Operation::AlterConfigs(_) | Operation::IncrementalAlterConfigs(_) | Operation::UpdateFeatures(_)
         );
-        if needs_voters && let Controlling::Active(active) = &mut self.controlling {
+        if needs_voters && let ControllerState::Active(active) = &mut self.controlling {
             active.controller.set_other_voters(self.engine.other_voters().iter().map(|voter| voter.id).collect());
         }
     }
 
     fn receive(&mut self, message: Message) -> Result<(), QuorumError> {
         if let Message::Operation(submitted) = &message {
-            self.maybe_tell_of_voters(&submitted.operation);
+            self.maybe_update_voters(&submitted.operation);
             self.maybe_upgrade_kraft_version(&submitted.operation)?;
         }
         match message {
             Message::Operation(submitted) => match &mut self.controlling {
-                Controlling::Active(active) if self.closing.is_none() => {
+                ControllerState::Active(active) if self.closing.is_none() => {
                     active.serve(submitted, &mut self.log)?;
                     self.appended()
                 }
@@ -408,7 +408,7 @@ impl QuorumThread {
             Message::Raft(RaftMessage::Request(request)) => self.answer(request),
             Message::Raft(RaftMessage::Answer(answer)) => self.take_answer(answer),
             Message::Raft(RaftMessage::ImagePublished { epoch, image, in_transaction }) => match self.controlling {
-                Controlling::Elected { epoch: current, .. } if current == epoch => self.activate(epoch, image, in_transaction),
+                ControllerState::Elected { epoch: current, .. } if current == epoch => self.activate(epoch, image, in_transaction),
                 _ => Ok(()),
             },
             Message::Raft(RaftMessage::SnapshotWritten) => {
@@ -417,7 +417,7 @@ impl QuorumThread {
                 self.note_snapshots()
             }
             Message::Close(reply) => {
-                let deadline_ms = self.clock.monotonic_ms() + RESIGNATION_PATIENCE_MS;
+                let deadline_ms = self.clock.monotonic_ms() + RESIGNATION_TIMEOUT_MS;
                 self.closing = Some(Closing { reply, unanswered: None, deadline_ms });
                 Ok(())
             }
@@ -426,7 +426,7 @@ impl QuorumThread {
 
     /// Advances a shutdown. A leader waits until a majority has all its records, which its
     /// successor would otherwise truncate, and then resigns. Returns the reply channel when done.
-    fn close_further(&mut self) -> Result<Option<oneshot::Sender<()>>, QuorumError> {
+    fn advance_shutdown(&mut self) -> Result<Option<oneshot::Sender<()>>, QuorumError> {
         let now = self.clock.monotonic_ms();
         let Some(closing) = &self.closing else { return Ok(None) };
         let is_late = now >= closing.deadline_ms;
@@ -441,7 +441,7 @@ impl QuorumThread {
                 self.handle(Event::Resign)?;
             }
             if let Some(closing) = &mut self.closing {
-                (closing.unanswered, closing.deadline_ms) = (Some(unanswered), now + RESIGNATION_PATIENCE_MS);
+                (closing.unanswered, closing.deadline_ms) = (Some(unanswered), now + RESIGNATION_TIMEOUT_MS);
             }
         }
         let is_over = |closing: &mut Closing| closing.unanswered == Some(0) || now >= closing.deadline_ms;
@@ -450,7 +450,7 @@ impl QuorumThread {
 
     fn next_deadline_ms(&self) -> u64 {
         let mut deadline = self.next_cleaning_ms.min(self.engine.next_deadline_ms().unwrap_or(u64::MAX)).min(self.next_following_ms());
-        if let Controlling::Active(active) = &self.controlling
+        if let ControllerState::Active(active) = &self.controlling
             && self.closing.is_none()
         {
             deadline = deadline.min(active.next_deadline_ms(self.has_followers()));
@@ -473,7 +473,7 @@ impl QuorumThread {
         let now = self.clock.monotonic_ms();
         self.load_image_if_late(now)?;
         let has_followers = self.has_followers();
-        if let Controlling::Active(active) = &mut self.controlling
+        if let ControllerState::Active(active) = &mut self.controlling
             && self.closing.is_none()
         {
             active.tick(has_followers, &mut self.log)?;
@@ -520,13 +520,13 @@ impl QuorumThread {
     }
 
     fn handle(&mut self, event: Event) -> Result<(), QuorumError> {
-        self.story.hear(&event);
+        self.event_log.hear(&event);
         let commands = self.engine.handle(event, self.clock.monotonic_ms());
         self.measuring.look_at(&self.engine);
-        self.carry_out(commands)
+        self.execute_commands(commands)
     }
 
-    fn carry_out(&mut self, commands: Vec<Command>) -> Result<(), QuorumError> {
+    fn execute_commands(&mut self, commands: Vec<Command>) -> Result<(), QuorumError> {
         let mut commands = commands.into_iter().peekable();
         while let Some(command) = commands.next() {
             match command {
@@ -540,17 +540,17 @@ impl QuorumThread {
                 Command::AppendControl { epoch, records } => {
                     let batch = control_batch(self.log.end_offset(), epoch, self.clock.now_ms(), &records)?;
                     self.log.append_as_leader(&batch, epoch)?;
-                    if let Controlling::Active(active) = &mut self.controlling {
+                    if let ControllerState::Active(active) = &mut self.controlling {
                         active.controller.set_next_offset(self.log.end_offset());
                         active.controller.set_kraft_version(self.engine.voters().kraft_version());
                     }
                     self.appended()?;
                 }
                 Command::BecameLeader { epoch, epoch_start_offset } => {
-                    let cause = self.story.cause_of_election(self.node_id);
+                    let cause = self.event_log.cause_of_election(self.node_id);
                     tracing::info!(cause = cause.as_str(), epoch, epoch_start_offset, "leading the metadata quorum");
                     self.rounds_without_leader = 0;
-                    self.controlling = Controlling::Elected { epoch, epoch_start_offset, is_image_awaited: false };
+                    self.controlling = ControllerState::Elected { epoch, epoch_start_offset, is_image_awaited: false };
                 }
                 Command::LostLeadership { epoch } => {
                     tracing::info!(epoch, "no longer leading the metadata quorum");
@@ -563,15 +563,15 @@ impl QuorumThread {
                     let candidate = self.engine.local();
                     for voter in self.engine.other_voters() {
                         let asked = VoteAsked { epoch, candidate, voter: Some(voter), log_end, pre_vote };
-                        self.notify(voter, Notice::Vote(asked));
+                        self.notify(voter, ElectionRequest::Vote(asked));
                     }
                 }
                 Command::AnnounceLeader { epoch, to } => {
-                    to.into_iter().for_each(|voter| self.notify(voter, Notice::Leading { epoch }));
+                    to.into_iter().for_each(|voter| self.notify(voter, ElectionRequest::Leading { epoch }));
                 }
                 Command::AnnounceResignation { epoch, successors } => {
                     for voter in self.engine.other_voters() {
-                        self.notify(voter, Notice::Resigned { epoch, successors: successors.clone() });
+                        self.notify(voter, ElectionRequest::Resigned { epoch, successors: successors.clone() });
                     }
                 }
             }
@@ -588,7 +588,7 @@ impl QuorumThread {
         })
     }
 
-    fn notify(&mut self, voter: ReplicaKey, notice: Notice) {
+    fn notify(&mut self, voter: ReplicaKey, notice: ElectionRequest) {
         // Differs: Kafka ignores controller.quorum.voters once the log names the voters. But only a
         // leader can correct the log, so every second election tries the configured address. A node
         // with another directory refuses the request.
@@ -597,8 +597,8 @@ impl QuorumThread {
             self.static_voters.as_ref().filter(|_| is_turn_of_config).and_then(|voters| voters.get(voter.id)?.endpoints.first());
         let address = configured.map(|endpoint| (endpoint.host.clone(), endpoint.port)).or_else(|| self.address_of(voter.id));
         if let (Some(peers), Some(address)) = (&mut self.peers, address) {
-            let patience = if matches!(notice, Notice::Resigned { .. }) { Duration::ZERO } else { self.election_timeout };
-            peers.notify(voter, address, notice, patience);
+            let max_wait = if matches!(notice, ElectionRequest::Resigned { .. }) { Duration::ZERO } else { self.election_timeout };
+            peers.notify(voter, address, notice, max_wait);
         }
     }
 
@@ -629,13 +629,13 @@ impl QuorumThread {
 
     /// Passes committed records to the feed, with the answers that waited for them.
     fn publish(&mut self) -> Result<(), QuorumError> {
-        self.story.tell(&self.engine);
+        self.event_log.tell(&self.engine);
         self.answer_voter_change();
         let Some(high_watermark) = self.engine.high_watermark() else { return Ok(()) };
         if !self.engine.is_leader() && self.first_image_offset.is_none_or(|offset| high_watermark < offset) {
             return Ok(());
         }
-        let Taken { batches, mut responses, awaited_in } = self.controlling.take_committed(high_watermark);
+        let CommittedWork { batches, mut responses, awaited_in } = self.controlling.take_committed(high_watermark);
         responses.extract_if(.., |response| !response.awaits_publication).for_each(WaitingResponse::send);
         if awaited_in.is_some() {
             self.await_image();
@@ -653,7 +653,7 @@ impl QuorumThread {
     }
 
     /// Publishes changes of the leader and the kraft.version to the rest of the node.
-    fn tell_leader(&self) {
+    fn publish_leader(&self) {
         self.kraft_version.store(self.engine.voters().kraft_version(), Ordering::Relaxed);
         // A leader that has resigned is still the leader of its epoch, but serves nobody.
         let id = self.engine.leader_id().filter(|_| !matches!(self.engine.state(), EpochState::Resigned { .. }));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{LazyLock, OnceLock};
 
 use ottla_controller::schema_validation::FEATURE;
-use ottla_server_common::complaints::Complaints;
+use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::protocol::codec::VersionRange;
 use tracing::warn;
@@ -16,13 +16,13 @@ type Properties = BTreeMap<String, String>;
 
 static VALIDATOR: OnceLock<Box<dyn Validator>> = OnceLock::new();
 /// How to open the registry of `--with schema-registry` once it runs, and the user's settings.
-static FOR_OWN: OnceLock<(OpenValidator, Properties)> = OnceLock::new();
+static COLOCATED_SETUP: OnceLock<(OpenValidator, Properties)> = OnceLock::new();
 
 /// Sets up validation before registration. A configured URL overrides a co-located registry.
 pub fn prepare(open: OpenValidator, properties: &Properties, has_own: bool) {
     let settings = settings(properties);
     if has_own && !settings.contains_key(URL) {
-        FOR_OWN.get_or_init(|| (open, settings));
+        COLOCATED_SETUP.get_or_init(|| (open, settings));
     } else if let Some(validator) = try_open(open, &settings) {
         VALIDATOR.get_or_init(|| validator);
     }
@@ -35,7 +35,7 @@ pub fn check(open: OpenValidator, properties: &Properties) {
 
 /// Uses the co-located registry, once it has started.
 pub fn use_own(own: &Properties) {
-    let Some((open, given)) = FOR_OWN.get().filter(|_| VALIDATOR.get().is_none()) else { return };
+    let Some((open, given)) = COLOCATED_SETUP.get().filter(|_| VALIDATOR.get().is_none()) else { return };
     let mut all = own.clone();
     for group in [&[".basic.auth.", ".bearer.auth."][..], &[".ssl.truststore."]] {
         let is_of_group = |name: &String| group.iter().any(|part| name.contains(part));
@@ -59,14 +59,14 @@ fn try_open(open: OpenValidator, settings: &Properties) -> Option<Box<dyn Valida
         }
         return None;
     }
-    open(settings, complain).map_err(|problem| warn!("this node cannot validate schemas: {problem}")).ok()
+    open(settings, warn_rate_limited).map_err(|problem| warn!("this node cannot validate schemas: {problem}")).ok()
 }
 
 /// Logs a rate-limited warning, because producers can trigger it at will.
-pub fn complain(line: &str) {
-    static COMPLAINTS: LazyLock<(Complaints, SystemClock)> = LazyLock::new(Default::default);
-    let (complaints, clock) = &*COMPLAINTS;
-    match complaints.admit(clock.monotonic_ms()) {
+pub fn warn_rate_limited(line: &str) {
+    static WARNING_LIMITER: LazyLock<(WarningLimiter, SystemClock)> = LazyLock::new(Default::default);
+    let (limiter, clock) = &*WARNING_LIMITER;
+    match limiter.admit(clock.monotonic_ms()) {
         Some(0) => warn!("{line}"),
         Some(silenced) => warn!("{line} ({silenced} earlier schema validation warnings were suppressed)"),
         None => {}
@@ -75,12 +75,12 @@ pub fn complain(line: &str) {
 
 /// Returns the feature with which the node registers if it has a registry, or is about to.
 pub(crate) fn feature() -> Option<(&'static str, VersionRange)> {
-    (VALIDATOR.get().is_some() || FOR_OWN.get().is_some()).then_some((FEATURE, VersionRange::new(0, 1)))
+    (VALIDATOR.get().is_some() || COLOCATED_SETUP.get().is_some()).then_some((FEATURE, VersionRange::new(0, 1)))
 }
 
 /// Returns the validator, or why there is none.
 pub fn validator() -> Result<&'static dyn Validator, &'static str> {
-    match (VALIDATOR.get(), FOR_OWN.get()) {
+    match (VALIDATOR.get(), COLOCATED_SETUP.get()) {
         (Some(validator), _) => Ok(&**validator),
         (None, Some(_)) => Err("this broker's schema registry is not ready; see the broker's log"),
         (None, None) => Err("this broker has no schema registry; restart it with a valid confluent.schema.registry.url"),

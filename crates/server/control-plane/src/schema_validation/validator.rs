@@ -21,7 +21,7 @@ pub trait Validator: Send + Sync {
 
 pub trait TopicValidator: Send + Sync {
     /// Validates a batch without blocking. It need not detect a malformed batch.
-    fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<Verdict, BatchError>;
+    fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<SchemaCheck, BatchError>;
 }
 
 /// The parameters of one validation attempt.
@@ -34,11 +34,11 @@ pub struct Attempt {
     pub max_errors: usize,
     /// Whether the check must be quick, because other requests wait for this thread.
     pub is_brief: bool,
-    /// Whether the verdict may be [`Verdict::Pending`].
+    /// Whether the verdict may be [`SchemaCheck::Pending`].
     pub may_wait: bool,
 }
 
-pub enum Verdict {
+pub enum SchemaCheck {
     Valid,
     /// `errors` has the index and the reason of the first of `count` records.
     Invalid {

@@ -38,7 +38,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_move_does_not_begin_on_other_replicas_over_another_move_or_after_a_pause() {
+fn an_outdated_or_paused_move_does_not_start() {
     let mut cluster = Cluster::with_partition();
     assert_eq!(cluster.step(Vec::new(), one(&[2, 1, 3], &[2, 1, 4])).outdated.len(), 1);
     assert_eq!(cluster.step(Vec::new(), one(&[1, 2, 3], &[1, 2])).refused.len(), 1, "the replication factor");
@@ -77,7 +77,7 @@ fn a_cancellation_never_elects_an_unclean_leader() {
 }
 
 #[test]
-fn throttles_that_a_person_has_set_since_the_plan_stay() {
+fn operator_throttles_set_after_planning_are_kept() {
     let (mut cluster, topic) = (Cluster::with_partition(), ConfigResource::topic("t"));
     cluster.store(&topic, FOLLOWER.replicas, "0:9,0000:5,000:2");
     cluster.store(&topic, LEADER.replicas, "*");
@@ -106,7 +106,7 @@ fn a_cancellation_restores_the_order_and_a_lost_replica_need_not_be_registered()
 }
 
 #[test]
-fn a_topic_with_an_invalid_config_takes_its_throttle() {
+fn a_topic_with_an_invalid_config_is_still_throttled() {
     let (mut cluster, topic) = (Cluster::with_partition(), ConfigResource::topic("t"));
     cluster.store(&topic, "retention.ms", "soon");
     let lists = [(("t".to_owned(), FOLLOWER.replicas), ["0000:4".to_owned()].into())].into();

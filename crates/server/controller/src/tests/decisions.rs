@@ -5,14 +5,14 @@ use crate::decision::{Decision, WORDS};
 use crate::operation::{EndedBroker, Operation, PeriodicTask};
 
 /// A cluster, and the texts of all its decisions.
-struct Logged {
+struct LoggedCluster {
     cluster: Cluster,
     texts: Vec<String>,
 }
 
-impl Logged {
-    fn new(brokers: &[i32]) -> Logged {
-        Logged { cluster: Cluster::new(brokers), texts: Vec::new() }
+impl LoggedCluster {
+    fn new(brokers: &[i32]) -> LoggedCluster {
+        LoggedCluster { cluster: Cluster::new(brokers), texts: Vec::new() }
     }
 
     /// Returns the line of an operation as `LEVEL text | cause | partitions`, or an empty one.
@@ -63,7 +63,7 @@ fn begins(line: String, beginning: &str) {
     assert!(line.starts_with(beginning), "{line:?} does not begin with {beginning:?}");
 }
 
-fn brokers_die_and_return(log: &mut Logged) {
+fn brokers_die_and_return(log: &mut LoggedCluster) {
     let created = log.create(assigned("t", &[(0, &[1, 2]), (1, &[2, 1])]));
     assert_eq!(created, "INFO created topic t with 2 partitions and replication factor 2 | the request CreateTopics | 2");
     assert_eq!(
@@ -79,7 +79,7 @@ fn brokers_die_and_return(log: &mut Logged) {
     assert!(log.decide(registration(2, 2, -1).into()).contains("| the broker has started after an unclean stop |"));
 }
 
-fn a_broker_joins_gets_a_partition_and_leaves(log: &mut Logged) {
+fn a_broker_joins_gets_a_partition_and_leaves(log: &mut LoggedCluster) {
     let (first, second) = (directory(4), directory(44));
     let joining = BrokerRegistrationRequest { log_dirs: vec![first, second], ..registration(4, 1, -1) };
     begins(log.decide(joining.into()), "INFO registered broker 4 with epoch ");
@@ -111,7 +111,7 @@ fn a_broker_joins_gets_a_partition_and_leaves(log: &mut Logged) {
     begins(log.decide(UnregisterBrokerRequest { broker_id: 4, ..Default::default() }.into()), "INFO unregistered broker 4");
 }
 
-fn topics_and_configs_change(log: &mut Logged) {
+fn topics_and_configs_change(log: &mut LoggedCluster) {
     let grown =
         create_partitions_request::CreatePartitionsTopic { name: "t".to_owned(), count: 3, assignments: None, ..Default::default() };
     let grown = CreatePartitionsRequest { topics: vec![grown], ..Default::default() };
@@ -132,7 +132,7 @@ fn topics_and_configs_change(log: &mut Logged) {
     log.expect(UnregisterControllerRecord { controller_id: 100, ..Default::default() }, "unregistered controller 100");
 }
 
-fn rights_change(log: &mut Logged) {
+fn permissions_change(log: &mut LoggedCluster) {
     let entity = vec![client_quota_record::EntityData { entity_type: "user".to_owned(), entity_name: None, ..Default::default() }];
     let quota = ClientQuotaRecord { entity, key: "producer_byte_rate".to_owned(), value: 1024.0, ..Default::default() };
     log.expect(quota.clone(), "set the quota producer_byte_rate of user=<default> to 1024");
@@ -170,11 +170,11 @@ fn rights_change(log: &mut Logged) {
 
 #[test]
 fn every_kind_of_decision_has_its_line_and_is_in_the_manual() {
-    let mut log = Logged::new(&[1, 2, 3]);
+    let mut log = LoggedCluster::new(&[1, 2, 3]);
     brokers_die_and_return(&mut log);
     a_broker_joins_gets_a_partition_and_leaves(&mut log);
     topics_and_configs_change(&mut log);
-    rights_change(&mut log);
+    permissions_change(&mut log);
     let manual = include_str!("../../../../../docs/broker/logging.md");
     for words in WORDS {
         assert!(log.texts.iter().flat_map(|text| text.split("; ")).any(|clause| clause.starts_with(words)), "nothing above {words}");
@@ -184,7 +184,7 @@ fn every_kind_of_decision_has_its_line_and_is_in_the_manual() {
 
 #[test]
 fn a_decision_about_thousands_of_partitions_is_one_short_line() {
-    let mut log = Logged::new(&[1, 2]);
+    let mut log = LoggedCluster::new(&[1, 2]);
     log.create(topic("a", 5000, 2));
     log.cluster.controller.set_time(9000);
     log.heartbeat(2, Default::default());
@@ -194,8 +194,8 @@ fn a_decision_about_thousands_of_partitions_is_one_short_line() {
 }
 
 #[test]
-fn a_long_value_is_cut_between_characters() {
-    let mut log = Logged::new(&[1]);
+fn a_long_value_is_truncated_at_a_character_boundary() {
+    let mut log = LoggedCluster::new(&[1]);
     log.create(topic("t", 1, 1));
     for value in ["é".repeat(1000), format!("x{}", "é".repeat(1000))] {
         let line = log.decide(alter(2, "t", &[("cleanup.policy", 0, Some(value.as_str()))]).into());

@@ -24,9 +24,9 @@ impl Step {
     pub(super) fn check(&self) {
         refused_operations_write_nothing(self);
         validated_operations_write_nothing(self);
-        the_quota_pays_for_every_partition(self);
+        every_partition_is_charged_to_the_quota(self);
         epochs_rise_with_every_change(self);
-        partitions_are_whole(&self.after);
+        partitions_are_consistent(&self.after);
         only_active_brokers_lead(&self.after);
         names_do_not_collide(&self.after);
     }
@@ -113,7 +113,7 @@ fn partitions(image: &MetadataImage) -> BTreeSet<(Uuid, i32)> {
     image.topics.iter().flat_map(|topic| topic.partitions.keys().map(|&index| (topic.id, index))).collect()
 }
 
-fn the_quota_pays_for_every_partition(step: &Step) {
+fn every_partition_is_charged_to_the_quota(step: &Step) {
     if !step.records.is_empty() {
         let changed = partitions(&step.before).symmetric_difference(&partitions(&step.after)).count();
         assert_eq!(changed, step.charged, "partitions that {:?} created or deleted", step.operation);
@@ -136,7 +136,7 @@ fn epochs_rise_with_every_change(step: &Step) {
     }
 }
 
-fn partitions_are_whole(image: &MetadataImage) {
+fn partitions_are_consistent(image: &MetadataImage) {
     for topic in image.topics.iter() {
         assert_eq!(image.topics.topic_by_id(topic.id).map(|topic| &topic.name), Some(&topic.name));
         assert!(topic.partitions.keys().copied().eq(0..topic.partition_count() as i32), "{} has gaps", topic.name);

@@ -152,7 +152,7 @@ fn a_protected_topic_keeps_its_retention_on_brokers_that_join_later() {
 }
 
 #[test]
-fn a_new_topic_needs_its_replicas_in_sync_on_new_brokers_but_not_on_those_that_have_left() {
+fn min_isr_policy_covers_future_brokers_but_not_removed_ones() {
     for (default, wanted) in [("1", REFUSED), ("2", ErrorCode::None)] {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         restart_with(&mut cluster, &[("topic.policy.min.insync.replicas", "2")]);
@@ -167,7 +167,7 @@ fn a_new_topic_needs_its_replicas_in_sync_on_new_brokers_but_not_on_those_that_h
 }
 
 #[test]
-fn a_protected_topic_moves_only_to_brokers_that_keep_as_much() {
+fn a_protected_topic_cannot_move_to_brokers_with_lower_retention() {
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(assigned("a", &[(0, &[1])]));
     restart_with(&mut cluster, &[("topic.policy.protected.pattern", "a"), ("retention.ms", "5")]);

@@ -98,7 +98,7 @@ fn a_backup_follows_each_change() {
 #[test]
 fn each_topic_of_a_request_gets_its_own_backup() {
     let mut cluster = Cluster::validating();
-    let all: Vec<_> = [validation_configs::OF_KEYS, validation_configs::OF_VALUES]
+    let all: Vec<_> = [validation_configs::KEY_CONFIGS, validation_configs::VALUE_CONFIGS]
         .into_iter()
         .flat_map(|names| names.into_iter().zip(["true", "RecordNameStrategy", "id"]))
         .collect();
@@ -111,7 +111,7 @@ fn each_topic_of_a_request_gets_its_own_backup() {
 }
 
 #[test]
-fn a_controller_that_was_apache_kafka_decides_as_any_other() {
+fn a_controller_behaves_the_same_after_an_apache_snapshot() {
     let mut cluster = Cluster::validating();
     let said = cluster.take_over(cluster.apaches_image());
     assert_eq!(said, Some(format!("set the config {SWITCH} of topic a to true, {MODE} of topic a to full")));
@@ -124,7 +124,7 @@ fn a_controller_that_was_apache_kafka_decides_as_any_other() {
 }
 
 #[test]
-fn what_an_older_controller_has_set_counts_and_is_backed_up() {
+fn configs_set_by_an_older_controller_win_and_are_backed_up() {
     let mut cluster = Cluster::validating();
     cluster.create_one(topic("b", 1, 1));
     cluster.change_without_backup("a", MODE, "id");

@@ -10,7 +10,7 @@ use super::classic_group::{MemberProtocol, join_error};
 use super::records::{group_metadata_record, group_tombstones};
 use super::{
     AfterCommit, ClassicGroup, ClassicGroupMember, ClassicGroupState, ClientContext, Completed, Effects, Group, GroupCoordinatorConfig,
-    GroupShard, ParkedResponse, StaticMemberReplaced, Step, TimerAction, TimerKey, WaiterId,
+    GroupShard, ParkedResponse, StaticMemberReplaced, OpContext, TimerAction, TimerKey, WaiterId,
 };
 use crate::timers::Now;
 
@@ -109,7 +109,7 @@ impl GroupShard {
     }
 }
 
-impl Step<'_> {
+impl OpContext<'_> {
     pub(super) fn answer_join(&mut self, waiter: WaiterId, response: JoinGroupResponse) {
         self.effects.completed.push(Completed { waiter, response: ParkedResponse::Join(response) });
     }
@@ -131,7 +131,7 @@ impl ClassicGroup {
         }
     }
 
-    fn join_new_member(&mut self, client: &ClientContext, request: JoinGroupRequest, waiter: WaiterId, step: &mut Step<'_>) {
+    fn join_new_member(&mut self, client: &ClientContext, request: JoinGroupRequest, waiter: WaiterId, step: &mut OpContext<'_>) {
         if self.is_in(ClassicGroupState::Dead) {
             return step.answer_join(waiter, join_error(UNKNOWN_MEMBER_ID, ErrorCode::CoordinatorNotAvailable));
         }
@@ -158,7 +158,7 @@ impl ClassicGroup {
         }
     }
 
-    fn join_existing_member(&mut self, client: &ClientContext, request: JoinGroupRequest, waiter: WaiterId, step: &mut Step<'_>) {
+    fn join_existing_member(&mut self, client: &ClientContext, request: JoinGroupRequest, waiter: WaiterId, step: &mut OpContext<'_>) {
         let member_id = request.member_id.clone();
         if self.is_in(ClassicGroupState::Dead) {
             return step.answer_join(waiter, join_error(&member_id, ErrorCode::CoordinatorNotAvailable));
@@ -199,7 +199,7 @@ impl ClassicGroup {
     }
 
     /// A known member joins the next generation.
-    fn rejoin(&mut self, request: &JoinGroupRequest, protocols: Vec<MemberProtocol>, waiter: WaiterId, step: &mut Step<'_>) {
+    fn rejoin(&mut self, request: &JoinGroupRequest, protocols: Vec<MemberProtocol>, waiter: WaiterId, step: &mut OpContext<'_>) {
         self.fence_earlier_join(&request.member_id, step);
         self.update_member(&request.member_id, protocols, request.rebalance_timeout_ms, request.session_timeout_ms, Some(waiter));
         self.maybe_prepare_rebalance_or_complete_join(&reason("member rejoins", request), step);
@@ -207,11 +207,11 @@ impl ClassicGroup {
 
     /// Ends the member's earlier JoinGroup, which it has abandoned by sending a new one. The old
     /// request still needs a response.
-    fn fence_earlier_join(&mut self, member_id: &str, step: &mut Step<'_>) {
+    fn fence_earlier_join(&mut self, member_id: &str, step: &mut OpContext<'_>) {
         self.complete_join(member_id, join_error(member_id, ErrorCode::RebalanceInProgress), &mut step.effects);
     }
 
-    fn add_member(&mut self, client: &ClientContext, request: JoinGroupRequest, member_id: String, waiter: WaiterId, step: &mut Step<'_>) {
+    fn add_member(&mut self, client: &ClientContext, request: JoinGroupRequest, member_id: String, waiter: WaiterId, step: &mut OpContext<'_>) {
         let why = reason("new member", &request);
         let member = ClassicGroupMember {
             member_id: member_id.clone(),
@@ -246,7 +246,7 @@ impl ClassicGroup {
         old_member_id: &str,
         new_member_id: String,
         waiter: WaiterId,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) {
         let Some(instance) = request.group_instance_id.clone() else { return };
         let Some(old) = self.members.get(old_member_id).cloned() else { return };
@@ -289,7 +289,7 @@ impl ClassicGroup {
     /// Differs: if the request already has its response, because of a rebalance in between or
     /// because the member was replaced again, the new id is in use and stays. Kafka restores the
     /// old id even then, and the member is fenced by its own former id.
-    pub(super) fn static_member_replaced(&mut self, replaced: StaticMemberReplaced, result: Result<(), ErrorCode>, step: &mut Step<'_>) {
+    pub(super) fn static_member_replaced(&mut self, replaced: StaticMemberReplaced, result: Result<(), ErrorCode>, step: &mut OpContext<'_>) {
         let new_id = replaced.new_member_id.as_str();
         if self.member(new_id).is_none_or(|member| member.awaiting_join != Some(replaced.waiter)) {
             return;
@@ -326,7 +326,7 @@ impl ClassicGroup {
     }
 }
 
-impl Step<'_> {
+impl OpContext<'_> {
     /// Schedules or resets the member's session timeout.
     pub(super) fn schedule_heartbeat(&mut self, group_id: &str, member_id: &str, timeout_ms: i32) {
         let key = TimerKey::Heartbeat { group_id: group_id.to_owned(), member_id: member_id.to_owned() };

@@ -6,7 +6,7 @@ use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
 use ottla_wire::protocol::messages::leave_group_response::MemberResponse;
 use ottla_wire::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use super::{ClassicGroup, ClassicGroupState, Effects, Group, GroupShard, Step};
+use super::{ClassicGroup, ClassicGroupState, Effects, Group, GroupShard, OpContext};
 use crate::timers::Now;
 
 impl GroupShard {
@@ -28,7 +28,7 @@ impl GroupShard {
 }
 
 impl ClassicGroup {
-    fn leave(&mut self, members: &[MemberIdentity], step: &mut Step<'_>) -> LeaveGroupResponse {
+    fn leave(&mut self, members: &[MemberIdentity], step: &mut OpContext<'_>) -> LeaveGroupResponse {
         if self.is_in(ClassicGroupState::Dead) {
             return LeaveGroupResponse { error_code: ErrorCode::CoordinatorNotAvailable.code(), ..LeaveGroupResponse::default() };
         }
@@ -46,7 +46,7 @@ impl ClassicGroup {
         LeaveGroupResponse { members: responses, ..LeaveGroupResponse::default() }
     }
 
-    fn leave_member(&mut self, member: &MemberIdentity, step: &mut Step<'_>) -> Result<(), ErrorCode> {
+    fn leave_member(&mut self, member: &MemberIdentity, step: &mut OpContext<'_>) -> Result<(), ErrorCode> {
         let member_id = if member.member_id.is_empty() {
             // An operator removes a static member by its instance id alone.
             let instance = member.group_instance_id.as_deref().ok_or(ErrorCode::UnknownMemberId)?;

@@ -191,7 +191,7 @@ enum TimerAction {
     /// Removes the member.
     Fence,
     /// Removes the member if it still has this epoch.
-    LeaveEpoch {
+    FenceIfInEpoch {
         member_epoch: i32,
     },
 }
@@ -202,7 +202,7 @@ const FENCE_RETRY_MS: i64 = 500;
 type GroupTimers = Timers<TimerKey, TimerAction>;
 
 /// The parts of the shard that a group needs during an operation.
-struct Step<'a> {
+struct OpContext<'a> {
     now: Now,
     config: &'a GroupCoordinatorConfig,
     timers: &'a mut GroupTimers,
@@ -337,9 +337,9 @@ impl GroupShard {
     }
 
     /// Runs `act` on a classic group, if it still exists.
-    fn with_group(&mut self, now: Now, group_id: &str, act: impl FnOnce(&mut ClassicGroup, &mut Step<'_>)) -> Effects {
+    fn with_group(&mut self, now: Now, group_id: &str, act: impl FnOnce(&mut ClassicGroup, &mut OpContext<'_>)) -> Effects {
         let Some(Group::Classic(group)) = self.groups.get_mut(group_id) else { return Effects::default() };
-        let mut step = Step { now, config: &self.config, timers: &mut self.timers, random: &mut self.random, effects: Effects::default() };
+        let mut step = OpContext { now, config: &self.config, timers: &mut self.timers, random: &mut self.random, effects: Effects::default() };
         act(group, &mut step);
         step.effects
     }
@@ -361,7 +361,7 @@ impl GroupShard {
     fn poll_member(&mut self, now: Now, key: TimerKey, action: TimerAction) -> Effects {
         let effects = match (&key, &action) {
             (TimerKey::Session { group_id, member_id }, _) => self.fence_by_timer(now, group_id, member_id, "the member session expired"),
-            (TimerKey::Rebalance { group_id, member_id }, &TimerAction::LeaveEpoch { member_epoch }) => {
+            (TimerKey::Rebalance { group_id, member_id }, &TimerAction::FenceIfInEpoch { member_epoch }) => {
                 self.end_rebalance_by_timer(now, group_id, member_id, member_epoch)
             }
             (TimerKey::ClassicJoin { group_id, member_id }, _) => {
@@ -437,7 +437,7 @@ impl Shard for GroupShard {
         }
     }
 
-    fn take_surroundings(&mut self, latest: &GroupShard) {
+    fn copy_context(&mut self, latest: &GroupShard) {
         self.config.clone_from(&latest.config);
         self.topics = Topics::new(Arc::clone(latest.topics.image()));
     }

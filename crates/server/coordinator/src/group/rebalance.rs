@@ -10,10 +10,10 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::classic_group::join_error;
 use super::records::group_metadata_record;
-use super::{AfterCommit, ClassicGroup, ClassicGroupState, Step, TimerAction, TimerKey};
+use super::{AfterCommit, ClassicGroup, ClassicGroupState, OpContext, TimerAction, TimerKey};
 
 impl ClassicGroup {
-    pub(super) fn maybe_prepare_rebalance_or_complete_join(&mut self, reason: &str, step: &mut Step<'_>) {
+    pub(super) fn maybe_prepare_rebalance_or_complete_join(&mut self, reason: &str, step: &mut OpContext<'_>) {
         if self.can_rebalance() {
             self.prepare_rebalance(reason, step);
         } else {
@@ -22,7 +22,7 @@ impl ClassicGroup {
     }
 
     /// Asks all members to rejoin.
-    pub(super) fn prepare_rebalance(&mut self, reason: &str, step: &mut Step<'_>) {
+    pub(super) fn prepare_rebalance(&mut self, reason: &str, step: &mut OpContext<'_>) {
         if self.is_in(ClassicGroupState::CompletingRebalance) {
             self.reset_assignment_with_error(ErrorCode::RebalanceInProgress, step);
         }
@@ -44,12 +44,12 @@ impl ClassicGroup {
         }
     }
 
-    fn schedule_join(&self, delay_ms: i32, action: TimerAction, step: &mut Step<'_>) {
+    fn schedule_join(&self, delay_ms: i32, action: TimerAction, step: &mut OpContext<'_>) {
         step.timers.schedule(step.now, TimerKey::Join { group_id: self.group_id.clone() }, i64::from(delay_ms), action);
     }
 
     /// Extends the initial wait while new members keep arriving, within the rebalance timeout.
-    pub(super) fn try_complete_initial_join(&mut self, delay_ms: i32, remaining_ms: i32, step: &mut Step<'_>) {
+    pub(super) fn try_complete_initial_join(&mut self, delay_ms: i32, remaining_ms: i32, step: &mut OpContext<'_>) {
         if self.new_member_added && remaining_ms != 0 {
             self.new_member_added = false;
             let next_delay_ms = step.config.initial_rebalance_delay_ms.min(remaining_ms);
@@ -62,7 +62,7 @@ impl ClassicGroup {
     }
 
     /// Ends the join phase if all members have joined, except in an initial rebalance.
-    pub(super) fn maybe_complete_join_phase(&mut self, step: &mut Step<'_>) {
+    pub(super) fn maybe_complete_join_phase(&mut self, step: &mut OpContext<'_>) {
         if self.is_in(ClassicGroupState::PreparingRebalance)
             && self.previous_state != ClassicGroupState::Empty
             && self.has_all_members_joined()
@@ -72,7 +72,7 @@ impl ClassicGroup {
     }
 
     /// Ends the join phase, removing the dynamic members that have not rejoined.
-    pub(super) fn complete_join_phase(&mut self, step: &mut Step<'_>) {
+    pub(super) fn complete_join_phase(&mut self, step: &mut OpContext<'_>) {
         step.timers.cancel(&TimerKey::Join { group_id: self.group_id.clone() });
         let absent: Vec<String> =
             self.members.values().filter(|m| !m.is_awaiting_join() && !m.is_static()).map(|m| m.member_id.clone()).collect();
@@ -117,7 +117,7 @@ impl ClassicGroup {
     }
 
     /// Removes a member whose session has timed out.
-    pub(super) fn expire_member(&mut self, member_id: &str, step: &mut Step<'_>) {
+    pub(super) fn expire_member(&mut self, member_id: &str, step: &mut OpContext<'_>) {
         if self.is_in(ClassicGroupState::Dead) {
             return;
         }
@@ -145,19 +145,19 @@ impl ClassicGroup {
 
     /// Removes a member whose JoinGroup may be parked. If the client is alive after all,
     /// UNKNOWN_MEMBER_ID makes it start again.
-    pub(super) fn answer_and_remove(&mut self, member_id: &str, step: &mut Step<'_>) {
+    pub(super) fn answer_and_remove(&mut self, member_id: &str, step: &mut OpContext<'_>) {
         self.complete_join(member_id, join_error("", ErrorCode::UnknownMemberId), &mut step.effects);
         self.drop_parked_sync(member_id, step);
         self.remove(member_id);
     }
 
     /// Differs: Kafka lets the parked SyncGroup of a removed member time out.
-    fn drop_parked_sync(&mut self, member_id: &str, step: &mut Step<'_>) {
+    fn drop_parked_sync(&mut self, member_id: &str, step: &mut OpContext<'_>) {
         self.complete_sync(member_id, super::sync::sync_response(ErrorCode::UnknownMemberId), &mut step.effects);
     }
 
     /// Removes this generation's members that never sent SyncGroup, and starts a rebalance.
-    pub(super) fn expire_pending_sync(&mut self, generation_id: i32, step: &mut Step<'_>) {
+    pub(super) fn expire_pending_sync(&mut self, generation_id: i32, step: &mut OpContext<'_>) {
         let expected = matches!(self.state, ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable);
         if generation_id != self.generation_id || !expected || self.pending_sync_members.is_empty() {
             return;
@@ -172,7 +172,7 @@ impl ClassicGroup {
     }
 
     /// Starts the sessions of the members in a group that replay has restored.
-    pub(super) fn on_loaded(&mut self, step: &mut Step<'_>) {
+    pub(super) fn on_loaded(&mut self, step: &mut OpContext<'_>) {
         for member in self.members.values() {
             step.schedule_heartbeat(&self.group_id, &member.member_id, member.session_timeout_ms);
         }

@@ -18,7 +18,7 @@ const LONG_EVERY: u64 = 200;
 const STEPS: [usize; 2] = [40, 1_500];
 
 #[derive(Clone, Debug, PartialEq)]
-enum Doing {
+enum ClientState {
     Nothing,
     Joining(WaiterId),
     Joined,
@@ -33,7 +33,7 @@ struct Client {
     generation: i32,
     is_leader: bool,
     members: Vec<String>,
-    doing: Doing,
+    doing: ClientState,
     protocols: usize,
 }
 
@@ -67,7 +67,7 @@ impl Sim {
                 generation: -1,
                 is_leader: false,
                 members: Vec::new(),
-                doing: Doing::Nothing,
+                doing: ClientState::Nothing,
                 protocols: 1,
             })
             .collect();
@@ -104,12 +104,12 @@ impl Sim {
     fn act(&mut self, at: usize) {
         let client = self.clients[at].clone();
         match client.doing {
-            Doing::Nothing => self.join(at),
+            ClientState::Nothing => self.join(at),
             // The client's connection may break, and it sends the request again.
-            Doing::Joining(_) if self.random.one_in(8) => self.join(at),
-            Doing::Joined if self.random.one_in(10) => {}
-            Doing::Joined => self.sync(at),
-            Doing::Working => match self.random.below(12) {
+            ClientState::Joining(_) if self.random.one_in(8) => self.join(at),
+            ClientState::Joined if self.random.one_in(10) => {}
+            ClientState::Joined => self.sync(at),
+            ClientState::Working => match self.random.below(12) {
                 0 => self.leave(at),
                 1 if client.instance.is_some() => {
                     // A static member restarts without knowing its member id.
@@ -127,14 +127,14 @@ impl Sim {
                     Err(_) => self.forget(at),
                 },
             },
-            Doing::Joining(_) | Doing::Syncing(_) => {}
+            ClientState::Joining(_) | ClientState::Syncing(_) => {}
         }
     }
 
     fn forget(&mut self, at: usize) {
         let client = &mut self.clients[at];
         client.member_id.clear();
-        client.doing = Doing::Nothing;
+        client.doing = ClientState::Nothing;
     }
 
     fn join(&mut self, at: usize) {
@@ -148,7 +148,7 @@ impl Sim {
             protocol.name = (*name).to_owned();
             request.protocols.push(protocol);
         }
-        self.clients[at].doing = Doing::Joining(self.send(request));
+        self.clients[at].doing = ClientState::Joining(self.send(request));
     }
 
     fn send(&mut self, request: JoinGroupRequest) -> WaiterId {
@@ -166,7 +166,7 @@ impl Sim {
             self.sent.extend(assignments.iter().map(|(_, a)| a.clone()));
         }
         let borrowed: Vec<(&str, &str)> = assignments.iter().map(|(id, a)| (id.as_str(), a.as_str())).collect();
-        self.clients[at].doing = Doing::Syncing(self.h.send_sync(&client.member_id, client.generation, &borrowed));
+        self.clients[at].doing = ClientState::Syncing(self.h.send_sync(&client.member_id, client.generation, &borrowed));
     }
 
     fn leave(&mut self, at: usize) {
@@ -216,8 +216,8 @@ impl Sim {
         self.generation = self.h.shard.classic_group("g").map_or(0, ClassicGroup::generation_id);
         for client in &mut self.clients {
             match client.doing {
-                Doing::Joining(_) => client.doing = Doing::Nothing,
-                Doing::Syncing(_) => client.doing = Doing::Joined,
+                ClientState::Joining(_) => client.doing = ClientState::Nothing,
+                ClientState::Syncing(_) => client.doing = ClientState::Joined,
                 _ => {}
             }
         }
@@ -227,11 +227,11 @@ impl Sim {
     fn deliver(&mut self) {
         for at in 0..self.clients.len() {
             match self.clients[at].doing {
-                Doing::Joining(waiter) => {
+                ClientState::Joining(waiter) => {
                     let Some(ParkedResponse::Join(response)) = self.h.answers.remove(&waiter) else { continue };
                     self.joined(at, response);
                 }
-                Doing::Syncing(waiter) => {
+                ClientState::Syncing(waiter) => {
                     let Some(ParkedResponse::Sync(response)) = self.h.answers.remove(&waiter) else { continue };
                     self.synced(at, &response);
                 }
@@ -249,7 +249,7 @@ impl Sim {
                 client.member_id = response.member_id;
                 client.generation = response.generation_id;
                 client.members = response.members.iter().map(|m| m.member_id.clone()).collect();
-                client.doing = Doing::Joined;
+                client.doing = ClientState::Joined;
                 if client.is_leader {
                     assert!(client.members.contains(&client.member_id), "seed {}: the leader must be a member", self.seed);
                 }
@@ -258,7 +258,7 @@ impl Sim {
                 client.member_id = response.member_id;
                 self.join(at);
             }
-            ErrorCode::RebalanceInProgress => client.doing = Doing::Nothing,
+            ErrorCode::RebalanceInProgress => client.doing = ClientState::Nothing,
             _ => self.forget(at),
         }
     }
@@ -267,7 +267,7 @@ impl Sim {
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
                 self.assignments_are_given_only_to_members_of_their_generation(at, response);
-                self.clients[at].doing = Doing::Working;
+                self.clients[at].doing = ClientState::Working;
             }
             ErrorCode::RebalanceInProgress | ErrorCode::CoordinatorNotAvailable => self.join(at),
             _ => self.forget(at),
@@ -283,7 +283,7 @@ impl Sim {
             self.generation = group.generation_id();
             the_leader_is_a_member(group, seed);
             counts_agree_with_members(group, seed);
-            a_stable_group_waits_for_nobody(group, seed);
+            parked_requests_match_group_state(group, seed);
             a_rebalance_has_a_deadline(&self.h.shard, group, seed);
             every_member_has_a_deadline_or_waits(&self.h.shard, group, seed);
         } else {
@@ -338,7 +338,7 @@ fn counts_agree_with_members(group: &ClassicGroup, seed: u64) {
     }
 }
 
-fn a_stable_group_waits_for_nobody(group: &ClassicGroup, seed: u64) {
+fn parked_requests_match_group_state(group: &ClassicGroup, seed: u64) {
     match group.state() {
         ClassicGroupState::Stable => {
             assert!(group.members().all(|m| !m.is_awaiting_sync()), "seed {seed}: a parked SyncGroup in a stable group");
@@ -394,7 +394,7 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 #[test]
-fn a_sync_from_nobody_is_answered() {
+fn sync_from_unknown_member_gets_a_response() {
     let mut shard = GroupShard::new(GroupCoordinatorConfig::default(), Arc::default(), Random::new(1));
     let now = Now { wall_ms: 0, monotonic_ms: 0 };
     let effects = shard.sync_group(now, SyncGroupRequest::default(), WaiterId(1));

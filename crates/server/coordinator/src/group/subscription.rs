@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_subscription_is_refused() {
+    fn malformed_subscription_is_rejected() {
         assert_eq!(topics(&Bytes::new()), None);
         assert_eq!(topics(&Bytes::from_static(&[0xff, 0xff, 0, 0, 0, 0])), None);
         assert_eq!(topics(&Bytes::from_static(&[0, 0, 0x7f, 0xff, 0xff, 0xff])), None);

@@ -9,7 +9,7 @@ use ottla_wire::protocol::messages::{HeartbeatRequest, SyncGroupRequest, SyncGro
 
 use super::records::group_metadata_record;
 use super::{
-    AfterCommit, ClassicGroup, ClassicGroupState, Completed, Effects, Group, GroupShard, ParkedResponse, Step, TimerKey, WaiterId,
+    AfterCommit, ClassicGroup, ClassicGroupState, Completed, Effects, Group, GroupShard, ParkedResponse, OpContext, TimerKey, WaiterId,
 };
 use crate::timers::Now;
 
@@ -41,7 +41,7 @@ impl GroupShard {
 }
 
 impl ClassicGroup {
-    fn sync(&mut self, request: SyncGroupRequest, waiter: WaiterId, step: &mut Step<'_>) {
+    fn sync(&mut self, request: SyncGroupRequest, waiter: WaiterId, step: &mut OpContext<'_>) {
         if let Err(error) = self.validate_sync(&request) {
             return step.effects.completed.push(answer(waiter, sync_response(error)));
         }
@@ -92,7 +92,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    fn remove_pending_sync(&mut self, member_id: &str, step: &mut Step<'_>) {
+    fn remove_pending_sync(&mut self, member_id: &str, step: &mut OpContext<'_>) {
         self.pending_sync_members.remove(member_id);
         if self.pending_sync_members.is_empty() {
             step.timers.cancel(&TimerKey::Sync { group_id: self.group_id.clone() });
@@ -101,7 +101,7 @@ impl ClassicGroup {
 
     /// Stores the leader's assignment, which takes effect when it is committed. Members that it
     /// does not contain get an empty assignment.
-    fn store_assignment(&mut self, request: SyncGroupRequest, step: &mut Step<'_>) {
+    fn store_assignment(&mut self, request: SyncGroupRequest, step: &mut OpContext<'_>) {
         let assignment: HashMap<String, Bytes> = request.assignments.into_iter().map(|a| (a.member_id, a.assignment)).collect();
         tracing::info!(group = self.group_id, generation = self.generation_id, members = self.members.len(), "assignment received");
         step.effects.records.push(group_metadata_record(self, |m| assignment.get(&m.member_id).cloned().unwrap_or_default()));
@@ -115,7 +115,7 @@ impl ClassicGroup {
         generation_id: i32,
         mut assignment: HashMap<String, Bytes>,
         result: Result<(), ErrorCode>,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) {
         if !self.is_in(ClassicGroupState::CompletingRebalance) || generation_id != self.generation_id {
             return;
@@ -136,14 +136,14 @@ impl ClassicGroup {
     }
 
     /// Responds with an error to all members that wait for an assignment.
-    pub(super) fn reset_assignment_with_error(&mut self, error: ErrorCode, step: &mut Step<'_>) {
+    pub(super) fn reset_assignment_with_error(&mut self, error: ErrorCode, step: &mut OpContext<'_>) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
         }
         self.propagate_assignment(error, step);
     }
 
-    fn propagate_assignment(&mut self, error: ErrorCode, step: &mut Step<'_>) {
+    fn propagate_assignment(&mut self, error: ErrorCode, step: &mut OpContext<'_>) {
         let (protocol_type, protocol_name) = match error {
             ErrorCode::None => (self.protocol_type.clone(), self.protocol_name.clone()),
             _ => (None, None),
@@ -166,7 +166,7 @@ impl ClassicGroup {
         }
     }
 
-    fn heartbeat(&mut self, request: &HeartbeatRequest, step: &mut Step<'_>) -> Result<(), ErrorCode> {
+    fn heartbeat(&mut self, request: &HeartbeatRequest, step: &mut OpContext<'_>) -> Result<(), ErrorCode> {
         if self.is_in(ClassicGroupState::Dead) {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
@@ -187,7 +187,7 @@ impl ClassicGroup {
         }
     }
 
-    pub(super) fn renew_session(&mut self, member_id: &str, step: &mut Step<'_>) {
+    pub(super) fn renew_session(&mut self, member_id: &str, step: &mut OpContext<'_>) {
         if let Some(member) = self.members.get(member_id) {
             step.schedule_heartbeat(&self.group_id, member_id, member.session_timeout_ms);
         }

@@ -46,7 +46,7 @@ impl GroupShard {
                 };
                 let commit = (topic.name.as_str(), topic_id, partition.partition_index);
                 let committed = self.commit_offset(&permission, &request.group_id, commit, &offset, &mut effects.records);
-                let error = committed.map_err(|error| in_version(api_version, error))?;
+                let error = committed.map_err(|error| error_for_version(api_version, error))?;
                 partitions.push(TxnOffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
                     error_code: error.code(),
@@ -76,12 +76,12 @@ impl GroupShard {
             None => Err(ErrorCode::IllegalGeneration),
             Some(group) => group
                 .validate_offset_commit(member_id, instance, request.generation_id, true, api_version)
-                .map_err(|error| in_version(api_version, error)),
+                .map_err(|error| error_for_version(api_version, error)),
         }
     }
 }
 
 /// Replaces an error that producers of this version do not know.
-fn in_version(api_version: i16, error: ErrorCode) -> ErrorCode {
+fn error_for_version(api_version: i16, error: ErrorCode) -> ErrorCode {
     if error == ErrorCode::StaleMemberEpoch && api_version < PRECISE_ERRORS_VERSION { ErrorCode::IllegalGeneration } else { error }
 }

@@ -19,9 +19,9 @@ use tokio::task::JoinHandle;
 use super::{NewShard, PartitionLoader, Shard, operation_error};
 
 /// Reads stop waiting for a batch that has been uncommitted for this time.
-const PATIENCE_MS: u64 = 200;
+const COMMIT_STALL_MS: u64 = 200;
 /// The committed copy is dropped when no read has needed it for this time.
-const KEEP_MS: u64 = 60_000;
+const COPY_IDLE_TIMEOUT_MS: u64 = 60_000;
 /// The backoff after a committed copy failed to load.
 const RETRY_MS: u64 = 5000;
 
@@ -57,13 +57,13 @@ pub(super) trait Read<S>: Send {
     fn finish(self: Box<Self>, result: Result<(), ErrorCode>);
 }
 
-pub(super) struct Question<F, T> {
+pub(super) struct ReadOperation<F, T> {
     pub(super) operation: F,
     pub(super) answer: Option<T>,
     pub(super) sender: oneshot::Sender<Result<T, ErrorCode>>,
 }
 
-impl<S, T: Send, F: Fn(&View<'_, S>) -> Option<T> + Send> Read<S> for Question<F, T> {
+impl<S, T: Send, F: Fn(&View<'_, S>) -> Option<T> + Send> Read<S> for ReadOperation<F, T> {
     fn look(&mut self, view: &View<'_, S>) -> bool {
         let Some(answer) = (self.operation)(view) else { return false };
         self.answer = Some(answer);
@@ -82,7 +82,7 @@ struct WaitingRead<S> {
     end_offset: i64,
     /// The committed offset when the read arrived, which a committed copy must reach to serve it.
     /// `None` after a copy yielded no result.
-    least_offset: Option<i64>,
+    min_offset: Option<i64>,
     deadline_ms: u64,
 }
 
@@ -134,7 +134,7 @@ impl<S: Shard> Reads<S> {
         match wait {
             None => read.finish(Ok(())),
             Some((end_offset, deadline_ms)) => {
-                self.waiting.push(WaitingRead { read, end_offset, least_offset: Some(self.committed_offset), deadline_ms });
+                self.waiting.push(WaitingRead { read, end_offset, min_offset: Some(self.committed_offset), deadline_ms });
             }
         }
     }
@@ -156,28 +156,28 @@ impl<S: Shard> Reads<S> {
     /// copy. `since_ms` is when the oldest uncommitted batch was appended. Returns when it must be
     /// called next. All times are monotonic.
     pub(super) fn poll(&mut self, log: &Arc<impl PartitionLoader>, latest: &S, since_ms: Option<u64>, now_ms: u64) -> Option<u64> {
-        let overdue_ms = since_ms.map_or(u64::MAX, |since_ms| since_ms.saturating_add(PATIENCE_MS));
+        let overdue_ms = since_ms.map_or(u64::MAX, |since_ms| since_ms.saturating_add(COMMIT_STALL_MS));
         if !self.waiting.is_empty() && overdue_ms <= now_ms {
             self.needed_ms = now_ms;
         }
-        self.copy.take_if(|_| self.needed_ms.saturating_add(KEEP_MS) <= now_ms);
+        self.copy.take_if(|_| self.needed_ms.saturating_add(COPY_IDLE_TIMEOUT_MS) <= now_ms);
         self.answer_from_copy(latest);
         self.waiting.extract_if(.., |it| it.deadline_ms <= now_ms).for_each(|it| it.read.finish(Err(ErrorCode::RequestTimedOut)));
-        let wants_load = self.loading.is_none() && self.waiting.iter().any(|it| it.least_offset.is_some());
+        let wants_load = self.loading.is_none() && self.waiting.iter().any(|it| it.min_offset.is_some());
         let mut load_ms = wants_load.then(|| if self.copy.is_some() { now_ms } else { overdue_ms.max(self.retry_ms) });
         if load_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
             self.begin_load(Arc::clone(log));
         }
-        let drop_ms = self.copy.as_ref().map(|_| self.needed_ms.saturating_add(KEEP_MS));
+        let drop_ms = self.copy.as_ref().map(|_| self.needed_ms.saturating_add(COPY_IDLE_TIMEOUT_MS));
         load_ms.into_iter().chain(drop_ms).chain(self.waiting.first().map(|it| it.deadline_ms)).min()
     }
 
     fn answer_from_copy(&mut self, latest: &S) {
         let Some(copy) = self.copy.as_mut().filter(|_| !self.waiting.is_empty()) else { return };
-        copy.shard.take_surroundings(latest);
+        copy.shard.copy_context(latest);
         let view = View { committed: &copy.shard, latest, may_lack_acknowledged: copy.end_offset < self.loaded_offset };
         let is_answered =
-            |it: &mut WaitingRead<S>| it.least_offset.take_if(|least| *least <= copy.end_offset).is_some() && it.read.look(&view);
+            |it: &mut WaitingRead<S>| it.min_offset.take_if(|least| *least <= copy.end_offset).is_some() && it.read.look(&view);
         self.waiting.extract_if(.., is_answered).for_each(|it| it.read.finish(Ok(())));
     }
 
@@ -186,7 +186,7 @@ impl<S: Shard> Reads<S> {
     }
 
     fn begin_load(&mut self, log: Arc<impl PartitionLoader>) {
-        let (partition, loads, least_offset) = (self.partition, Arc::clone(&self.loads), self.committed_offset);
+        let (partition, loads, min_offset) = (self.partition, Arc::clone(&self.loads), self.committed_offset);
         let mut copy = self.copy.take().unwrap_or_else(|| CommittedCopy { shard: self.new_shard(), end_offset: 0 });
         self.loading = Some(tokio::spawn(Task::new(async move {
             // Loads stuck on a hung disk may hold all semaphore permits.
@@ -195,7 +195,7 @@ impl<S: Shard> Reads<S> {
                 let _permit = permit;
                 copy.end_offset = log.load_committed(partition, copy.end_offset, &mut |entry| copy.shard.load(entry))?;
                 // The high watermark only decreases on truncation, which implies another leader.
-                if copy.end_offset < least_offset { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(copy) }
+                if copy.end_offset < min_offset { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(copy) }
             });
             loaded.await.unwrap_or(Err(ErrorCode::UnknownServerError))
         })));

@@ -26,7 +26,7 @@ use crate::timers::Now;
 const MAX_BATCH_BYTES: usize = 512 * 1024;
 
 /// How often a shard checks whether its partition's missing log has become available.
-const LOG_PAUSE: Duration = Duration::from_millis(500);
+const LOG_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A response or a step that waits for a commit.
 enum Pending<S: Shard> {
@@ -122,7 +122,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 if jobs.is_closed() {
                     return;
                 }
-                tokio::time::sleep(LOG_PAUSE).await;
+                tokio::time::sleep(LOG_POLL_INTERVAL).await;
             }
             // Loads stuck on a hung disk may hold all semaphore permits.
             let permit = unless_stalled(is_any_stalled, Arc::clone(&loads).acquire_owned()).await;
@@ -137,7 +137,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                     self = task;
                     self.shard = self.reads.new_shard();
                     self.shard.begin_epoch(self.since_epoch);
-                    tokio::time::sleep(LOG_PAUSE).await;
+                    tokio::time::sleep(LOG_POLL_INTERVAL).await;
                 }
                 loaded => break loaded,
             }
@@ -330,12 +330,12 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         let sizes = encoded.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len) + 16);
         let sizes: Vec<usize> = sizes.collect();
         if !effects.divisible {
-            self.make_room(sizes.iter().sum());
+            self.roll_batch_if_full(sizes.iter().sum());
         }
         let replay = effects.replay;
         for ((record, encoded), size_bytes) in effects.records.into_iter().zip(encoded).zip(sizes) {
             if effects.divisible {
-                self.make_room(size_bytes);
+                self.roll_batch_if_full(size_bytes);
             }
             let batch = self.last_batch();
             batch.size_bytes += size_bytes;
@@ -358,7 +358,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
 
     /// Begins another batch if the last one would become too large, because a failure of the new
     /// records must not affect the others.
-    fn make_room(&mut self, size_bytes: usize) {
+    fn roll_batch_if_full(&mut self, size_bytes: usize) {
         let last = self.last_batch();
         if !last.records.is_empty() && last.size_bytes + size_bytes > MAX_BATCH_BYTES {
             self.batches.push_back(Batch::default());

@@ -186,13 +186,13 @@ fn join_request() -> JoinGroupRequest {
 }
 
 #[tokio::test]
-async fn a_partition_that_is_not_here_is_another_brokers() {
+async fn unloaded_partition_returns_not_coordinator() {
     let fixture = Fixture::new();
     assert_eq!(fixture.offset().await, Err(ErrorCode::NotCoordinator));
 }
 
 #[tokio::test]
-async fn while_a_partition_loads_clients_are_told_so() {
+async fn loading_partition_returns_load_in_progress() {
     let fixture = Fixture::new();
     fixture.runtime.load(0, 5);
     assert_eq!(fixture.offset().await, Err(ErrorCode::CoordinatorLoadInProgress));
@@ -237,7 +237,7 @@ async fn a_reader_sees_only_what_is_committed() {
 }
 
 #[tokio::test]
-async fn what_runs_now_does_not_wait_for_a_commit() {
+async fn run_now_does_not_wait_for_a_commit() {
     let fixture = Fixture::loaded().await;
     let commit = fixture.commit_in_log(7).await;
     assert_eq!(fixture.runtime.run_now(0, |shard, _| shard.offsets().has_any("g")).await, Ok(true));
@@ -263,7 +263,7 @@ async fn commits_that_queue_up_share_a_batch() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_appended_is_not_state() {
+async fn failed_append_leaves_state_unchanged() {
     let fixture = Fixture::loaded().await;
     fixture.log.commit_everything();
     *fixture.log.refuse.lock() = Some(ErrorCode::NotEnoughReplicas);
@@ -286,7 +286,7 @@ async fn a_parked_request_is_answered_by_a_deadline() {
 }
 
 #[tokio::test]
-async fn those_who_wait_when_a_partition_moves_are_told() {
+async fn pending_requests_fail_when_the_partition_moves() {
     let fixture = Fixture::loaded().await;
     let commit = fixture.commit_in_log(7).await;
     fixture.runtime.unload(0);
@@ -295,7 +295,7 @@ async fn those_who_wait_when_a_partition_moves_are_told() {
 }
 
 #[tokio::test]
-async fn a_shard_comes_back_from_its_log() {
+async fn shard_is_restored_from_its_log() {
     let fixture = Fixture::loaded().await;
     fixture.log.commit_everything();
     assert_eq!(fixture.commit(7).await.expect("no panic"), Ok(()));
@@ -310,7 +310,7 @@ async fn a_shard_comes_back_from_its_log() {
 }
 
 #[tokio::test]
-async fn a_leader_that_goes_on_in_a_new_epoch_keeps_its_shard() {
+async fn leader_epoch_bump_does_not_reload_the_shard() {
     let fixture = Fixture::loaded().await;
     let commit = fixture.commit_in_log(7).await;
     // The test blocks all loads, so a reloaded shard would not respond.
@@ -407,7 +407,7 @@ async fn an_operation_does_not_fail_because_it_shares_a_batch() {
 }
 
 #[tokio::test]
-async fn what_is_divisible_goes_into_as_many_batches_as_it_takes() {
+async fn divisible_records_are_split_across_batches() {
     let fixture = Fixture::loaded().await;
     fixture.log.commit_everything();
     let write = |divisible: bool| {

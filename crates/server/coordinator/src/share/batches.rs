@@ -67,27 +67,27 @@ macro_rules! state_batch_of {
 state_batch_of!(share_snapshot_value, share_update_value, read_share_group_state_response, write_share_group_state_request);
 
 /// A batch that covers the current offset in [`combine`]. The highest-ranked one wins.
-struct Open(StateBatch);
+struct ActiveBatch(StateBatch);
 
-impl Ord for Open {
-    fn cmp(&self, other: &Open) -> Ordering {
+impl Ord for ActiveBatch {
+    fn cmp(&self, other: &ActiveBatch) -> Ordering {
         (self.0.rank(), self.0.last_offset).cmp(&(other.0.rank(), other.0.last_offset))
     }
 }
 
-impl PartialOrd for Open {
-    fn partial_cmp(&self, other: &Open) -> Option<Ordering> {
+impl PartialOrd for ActiveBatch {
+    fn partial_cmp(&self, other: &ActiveBatch) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Open {
-    fn eq(&self, other: &Open) -> bool {
+impl PartialEq for ActiveBatch {
+    fn eq(&self, other: &ActiveBatch) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Open {}
+impl Eq for ActiveBatch {}
 
 /// Combines `new` with `old`, without the part before `start_offset` (-1 keeps everything). Ignores
 /// batches that end before they begin.
@@ -102,7 +102,7 @@ pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec
     batches.shared_sort_by_key(|batch| batch.first_offset);
 
     let mut combined: Vec<StateBatch> = Vec::with_capacity(batches.len());
-    let mut open: BinaryHeap<Open> = BinaryHeap::new();
+    let mut open: BinaryHeap<ActiveBatch> = BinaryHeap::new();
     let mut next = 0;
     let mut at = i64::MIN;
     loop {
@@ -116,13 +116,13 @@ pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec
             }
         }
         while let Some(batch) = batches.get(next).filter(|batch| batch.first_offset <= at) {
-            open.push(Open(*batch));
+            open.push(ActiveBatch(*batch));
             next += 1;
         }
         while open.peek().is_some_and(|top| top.0.last_offset < at) {
             open.pop();
         }
-        let Some(Open(top)) = open.peek() else { continue };
+        let Some(ActiveBatch(top)) = open.peek() else { continue };
         let end = batches.get(next).map_or(top.last_offset, |batch| top.last_offset.min(batch.first_offset - 1));
         match combined.last_mut() {
             Some(last) if last.last_offset + 1 == at && last.rank() == top.rank() => last.last_offset = end,
@@ -145,14 +145,14 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_of_the_same_state_become_one() {
+    fn adjacent_batches_with_equal_state_are_merged() {
         assert_eq!(combine(&[batch(0, 4, 0, 1)], &[batch(5, 9, 0, 1)], -1), [batch(0, 9, 0, 1)]);
         assert_eq!(combine(&[batch(0, 4, 0, 1)], &[batch(6, 9, 0, 1)], -1), [batch(0, 4, 0, 1), batch(6, 9, 0, 1)]);
         assert_eq!(combine(&[batch(0, 4, 0, 1)], &[batch(5, 9, 2, 1)], -1), [batch(0, 4, 0, 1), batch(5, 9, 2, 1)]);
     }
 
     #[test]
-    fn what_was_delivered_more_often_counts() {
+    fn higher_delivery_count_wins() {
         assert_eq!(combine(&[batch(0, 9, 0, 1)], &[batch(3, 5, 2, 2)], -1), [batch(0, 2, 0, 1), batch(3, 5, 2, 2), batch(6, 9, 0, 1)]);
         assert_eq!(combine(&[batch(0, 9, 0, 2)], &[batch(3, 5, 2, 1)], -1), [batch(0, 9, 0, 2)]);
         assert_eq!(combine(&[batch(0, 9, 0, 1)], &[batch(0, 9, 2, 1)], -1), [batch(0, 9, 2, 1)]);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_before_the_start_offset_is_cut() {
+    fn offsets_before_the_start_offset_are_dropped() {
         assert_eq!(combine(&[batch(0, 4, 2, 1), batch(5, 9, 0, 1)], &[], 7), [batch(7, 9, 0, 1)]);
         assert_eq!(combine(&[batch(0, 4, 2, 1)], &[], 5), []);
         assert_eq!(combine(&[batch(4, 3, 2, 1)], &[], -1), []);

@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_of_the_last_snapshots_decides() {
+    fn log_is_redundant_below_the_oldest_live_snapshot() {
         let mut offsets = Offsets::default();
         offsets.update(&key(0), 0, false);
         offsets.update(&key(1), 10, false);
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_state_holds_nothing() {
+    fn deleted_state_does_not_block_pruning() {
         let mut offsets = Offsets::default();
         offsets.update(&key(0), 5, false);
         offsets.update(&key(1), 10, false);

@@ -91,7 +91,7 @@ fn a_state_begins_with_a_snapshot() {
 }
 
 #[test]
-fn after_so_many_updates_comes_a_snapshot() {
+fn snapshot_follows_the_configured_number_of_updates() {
     let mut it = Fixture::new();
     it.initialize(0, 0);
     for offset in 0..3 {
@@ -129,7 +129,7 @@ fn a_new_leader_fences_the_earlier_one() {
 }
 
 #[test]
-fn a_reset_fences_writes_of_the_life_before() {
+fn reset_fences_writes_of_the_old_state_epoch() {
     let mut it = Fixture::new();
     it.initialize(1, 0);
     let refused = it.shard.write_state(at(0), key(), write(0, vec![]), true).expect_err("an old epoch");
@@ -160,7 +160,7 @@ fn deleted_states_leave_a_tombstone() {
 }
 
 #[test]
-fn states_long_unwritten_are_written_again_once() {
+fn cold_partitions_are_snapshotted_once() {
     let mut it = Fixture::new();
     it.initialize(0, 3);
     it.shard.on_loaded(at(5));
@@ -178,7 +178,7 @@ fn keys_are_placed_as_kafka_places_them() {
 }
 
 #[test]
-fn a_late_write_takes_no_progress_back() {
+fn late_write_does_not_undo_progress() {
     let mut it = Fixture::new();
     it.initialize(0, 0);
     for (written, stored) in [((5, 3), (5, 3)), ((2, 9), (5, 3)), ((5, 1), (5, 3)), ((4, 0), (5, 3)), ((5, 4), (5, 4)), ((6, 0), (6, 0))] {
@@ -189,7 +189,7 @@ fn a_late_write_takes_no_progress_back() {
 }
 
 #[test]
-fn a_state_whose_epoch_fences_nothing_takes_no_write_before_a_read_also_after_a_failover() {
+fn new_state_rejects_writes_until_read_even_after_failover() {
     let mut it = Fixture::new();
     let refusal = |it: &Fixture| it.restarted().write_state(at(0), key(), write(9, vec![]), true).err().map(|error| error.code);
     for start_offset in [3, 0] {

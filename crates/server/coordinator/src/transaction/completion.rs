@@ -32,20 +32,20 @@ pub struct MarkersWritten {
 
 /// What to do after a partition has responded to a marker write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum MarkerOutcome {
     Done,
-    Again,
+    Retry,
     /// Another coordinator or a later transaction of the same producer has written there, so this
     /// coordinator must not continue.
     Abandon,
 }
 
-fn verdict(error: ErrorCode) -> Verdict {
+fn marker_outcome(error: ErrorCode) -> MarkerOutcome {
     match error {
         // A log in a format without transactions has no data of this one.
-        ErrorCode::None | ErrorCode::UnsupportedForMessageFormat | ErrorCode::UnsupportedVersion => Verdict::Done,
-        ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => Verdict::Abandon,
-        _ => Verdict::Again,
+        ErrorCode::None | ErrorCode::UnsupportedForMessageFormat | ErrorCode::UnsupportedVersion => MarkerOutcome::Done,
+        ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => MarkerOutcome::Abandon,
+        _ => MarkerOutcome::Retry,
     }
 }
 
@@ -100,12 +100,12 @@ impl TransactionShard {
         let is_current = metadata.state.is_prepared() && metadata.producer() == producer && marker.coordinator_epoch == self.leader_epoch;
         let Some(waiting) = self.awaiting_markers.get_mut(id).filter(|_| is_current) else { return Effects::default() };
         for (partition, error) in &report.results {
-            match verdict(*error) {
-                Verdict::Done => {
+            match marker_outcome(*error) {
+                MarkerOutcome::Done => {
                     waiting.remove(partition);
                 }
-                Verdict::Again => tracing::debug!(transactional_id = id, %partition, %error, "a marker could not be written, will retry"),
-                Verdict::Abandon => {
+                MarkerOutcome::Retry => tracing::debug!(transactional_id = id, %partition, %error, "a marker could not be written, will retry"),
+                MarkerOutcome::Abandon => {
                     tracing::warn!(transactional_id = id, %partition, %error, "a transaction marker was rejected with a fatal error; not retrying");
                     self.awaiting_markers.remove(id);
                     return Effects::default();

@@ -61,12 +61,12 @@ impl TransactionShard {
             metadata.previous_producer_id == producer_id && producer_epoch == i16::MAX - 1 && metadata.producer_epoch == 0;
         let asks_after_bump = i32::from(metadata.producer_epoch) == i32::from(producer_epoch) + 1
             && metadata.client_transaction_version >= EPOCH_BUMP_VERSION;
-        let asks_again = asks_after_rotation || asks_after_bump;
+        let is_retry = asks_after_rotation || asks_after_bump;
         if metadata.producer_id != producer_id && !asks_after_rotation {
             return Err(ErrorCode::InvalidProducerIdMapping);
         }
         let is_complete = matches!(metadata.state, TransactionState::CompleteCommit | TransactionState::CompleteAbort);
-        if producer_epoch != metadata.producer_epoch && !(is_complete && asks_again) {
+        if producer_epoch != metadata.producer_epoch && !(is_complete && is_retry) {
             return Err(ErrorCode::ProducerFenced);
         }
         let was_decided_so = match metadata.state {
@@ -76,9 +76,9 @@ impl TransactionShard {
         };
         let begins_now = match metadata.state {
             TransactionState::Ongoing => false,
-            _ if is_complete && asks_again && was_decided_so => return Ok((metadata.producer(), None)),
+            _ if is_complete && is_retry && was_decided_so => return Ok((metadata.producer(), None)),
             // An empty transaction cannot be committed, but a client that is unsure may abort it.
-            _ if request.commit || asks_again => return Err(wrong_state(metadata, request)),
+            _ if request.commit || is_retry => return Err(wrong_state(metadata, request)),
             _ => true,
         };
         let next_producer_id = self.producer_id_after(metadata)?;
@@ -102,9 +102,9 @@ impl TransactionShard {
 
     /// Records when each open transaction began on the monotonic clock. The wall clock may jump, so
     /// a record's start time is read once and its age capped at the time since the last check.
-    pub(super) fn look_at_open(&mut self, now: Now) {
+    pub(super) fn track_open_transactions(&mut self, now: Now) {
         let now_ms = i64::try_from(now.monotonic_ms).unwrap_or(i64::MAX);
-        let most_ms = self.looked_at_ms.map_or(i64::MAX, |last_ms| now_ms - last_ms);
+        let most_ms = self.last_check_ms.map_or(i64::MAX, |last_ms| now_ms - last_ms);
         let open = self.transactions.iter().filter(|(_, metadata)| metadata.state == TransactionState::Ongoing);
         let open = open.map(|(id, metadata)| {
             let start_ms = metadata.start_timestamp_ms;
@@ -113,14 +113,14 @@ impl TransactionShard {
             (id.clone(), known.unwrap_or((start_ms, now_ms.saturating_sub(age_ms))))
         });
         self.open = open.collect_map();
-        self.looked_at_ms = Some(now_ms);
+        self.last_check_ms = Some(now_ms);
     }
 
     /// Aborts the transactions that have exceeded their timeout.
     ///
     /// Differs: Kafka uses the wall clock, and aborts all transactions if that is set forward.
     pub(super) fn abort_timed_out(&mut self, now: Now) -> Effects {
-        self.look_at_open(now);
+        self.track_open_transactions(now);
         let now_ms = i64::try_from(now.monotonic_ms).unwrap_or(i64::MAX);
         let timed_out = |id: &str, metadata: &TransactionMetadata| {
             metadata.state == TransactionState::Ongoing

@@ -59,7 +59,7 @@ impl TransactionShard {
         if metadata.state.is_prepared() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
-        if !request.expected.is_none_or(|expected| may_go_on(metadata, expected)) {
+        if !request.expected.is_none_or(|expected| is_valid_producer_id(metadata, expected)) {
             return Err(ErrorCode::ProducerFenced);
         }
         if metadata.state == TransactionState::Ongoing {
@@ -82,7 +82,7 @@ impl TransactionShard {
 
 /// Returns whether a producer with this identity may continue with the transactional id. Its epoch
 /// is checked later, when it is increased.
-fn may_go_on(metadata: &TransactionMetadata, expected: ProducerIdAndEpoch) -> bool {
+fn is_valid_producer_id(metadata: &TransactionMetadata, expected: ProducerIdAndEpoch) -> bool {
     // The transactional id expired and was recreated, so its producer may get a new id.
     metadata.producer_epoch == NO_PRODUCER_EPOCH
         || expected.producer_id == metadata.producer_id

@@ -109,7 +109,7 @@ pub struct TransactionShard {
     /// monotonic clock, in ms.
     open: BTreeMap<String, (i64, i64)>,
     /// When open transactions were last checked, in monotonic milliseconds.
-    looked_at_ms: Option<i64>,
+    last_check_ms: Option<i64>,
     timers: Timers<TimerKey, ()>,
 }
 
@@ -123,7 +123,7 @@ impl TransactionShard {
             transactions: BTreeMap::new(),
             awaiting_markers: BTreeMap::new(),
             open: BTreeMap::new(),
-            looked_at_ms: None,
+            last_check_ms: None,
             timers: Timers::default(),
         }
     }
@@ -197,7 +197,7 @@ impl Shard for TransactionShard {
 
     /// Resumes the completion of prepared transactions.
     fn on_loaded(&mut self, now: Now) -> Effects {
-        self.look_at_open(now);
+        self.track_open_transactions(now);
         self.timers.schedule(now, TimerKey::AbortTimedOut, self.config.abort_timed_out_interval_ms, ());
         self.timers.schedule(now, TimerKey::RemoveExpired, self.config.remove_expired_interval_ms, ());
         let decided = self.transactions.iter().filter(|(_, metadata)| metadata.state.is_prepared());

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again_but_for_the_last_epoch() {
+    fn record_round_trips_except_for_the_last_epoch() {
         let mut metadata = ongoing();
         for (state, value_version) in [(TransactionState::Ongoing, 1), (TransactionState::PrepareAbort, 1), (TransactionState::Ongoing, 0)]
         {
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_a_later_kafka_are_passed_over() {
+    fn records_of_newer_kafka_versions_are_skipped() {
         let key = Bytes::from_static(&[0, 1, 0, 2, b'i', b'd']);
         assert_eq!(TransactionRecord::decode(key, None).expect("decodable"), None);
         let key = Bytes::from_static(&[0, 0, 0, 2, b'i', b'd']);

@@ -177,7 +177,7 @@ impl Reader {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Doing {
+enum ProducerState {
     Initializing,
     Idle,
     Writing { transaction: u64, added: BTreeSet<TopicPartition>, has_failed: bool },
@@ -186,7 +186,7 @@ enum Doing {
 
 /// The coordinator's response to a producer.
 #[derive(Clone, Debug)]
-enum Answer {
+enum Response {
     Identity(ProducerIdAndEpoch),
     Added(BTreeSet<TopicPartition>),
     Ended(ProducerIdAndEpoch),
@@ -203,7 +203,7 @@ struct Producer {
     /// Changes with every InitProducerId.
     incarnation: u64,
     identity: Option<ProducerIdAndEpoch>,
-    doing: Doing,
+    doing: ProducerState,
     is_waiting: bool,
 }
 
@@ -235,7 +235,7 @@ struct Sim {
     producers: Vec<Producer>,
     writes: Vec<Write>,
     /// Responses that wait for commits.
-    held: Vec<(usize, u64, Answer)>,
+    held: Vec<(usize, u64, Response)>,
     markers: Vec<TransactionMarkers>,
     /// The current owner of each transactional id, and the producer that received each identity.
     owners: BTreeMap<String, u64>,
@@ -273,7 +273,7 @@ impl Sim {
             version: if level == 2 && !random.one_in(4) { 2 } else { 0 },
             incarnation: n as u64,
             identity: None,
-            doing: Doing::Initializing,
+            doing: ProducerState::Initializing,
             is_waiting: false,
         });
         Sim {
@@ -385,7 +385,7 @@ impl Sim {
         let result = if self.random.one_in(5) { Err(ErrorCode::RequestTimedOut) } else { Ok(()) };
         self.h.release(result);
         for (at, incarnation, answer) in std::mem::take(&mut self.held) {
-            let answer = if result.is_ok() { answer } else { Answer::Again };
+            let answer = if result.is_ok() { answer } else { Response::Again };
             self.answer(at, incarnation, answer);
         }
     }
@@ -395,7 +395,7 @@ impl Sim {
         let producer = &mut self.producers[at];
         producer.identity = None;
         producer.incarnation = incarnation;
-        producer.doing = Doing::Initializing;
+        producer.doing = ProducerState::Initializing;
         producer.is_waiting = false;
     }
 
@@ -403,7 +403,7 @@ impl Sim {
     fn act(&mut self, at: usize) {
         let producer = self.producers[at].clone();
         match (producer.doing, producer.identity) {
-            (Doing::Initializing, expected) => {
+            (ProducerState::Initializing, expected) => {
                 let request = InitProducerId {
                     transactional_id: producer.transactional_id,
                     timeout_ms: 60_000,
@@ -412,16 +412,16 @@ impl Sim {
                     expected,
                 };
                 match self.h.shard.init_producer_id(self.h.now, &request) {
-                    Ok((Ok(identity), effects)) => self.reply(at, Answer::Identity(identity), effects),
-                    Ok((Err(_), effects)) => self.reply(at, Answer::Again, effects),
+                    Ok((Ok(identity), effects)) => self.reply(at, Response::Identity(identity), effects),
+                    Ok((Err(_), effects)) => self.reply(at, Response::Again, effects),
                     Err(error) => self.reply_error(at, error),
                 }
             }
-            (Doing::Idle, Some(_)) => {
+            (ProducerState::Idle, Some(_)) => {
                 let transaction = self.number();
-                self.producers[at].doing = Doing::Writing { transaction, added: BTreeSet::new(), has_failed: false };
+                self.producers[at].doing = ProducerState::Writing { transaction, added: BTreeSet::new(), has_failed: false };
             }
-            (Doing::Writing { transaction, added, has_failed }, Some(identity)) => {
+            (ProducerState::Writing { transaction, added, has_failed }, Some(identity)) => {
                 let target = partition(self.random.below(PARTITIONS));
                 let wrote = self.written.contains_key(&transaction);
                 let is_pending = self.writes.iter().any(|write| write.transaction == transaction);
@@ -431,7 +431,7 @@ impl Sim {
                     0 | 1 if producer.version == 0 && !added.contains(&target) => {
                         let wanted: BTreeSet<_> = [target].into();
                         match self.h.shard.add_partitions(self.h.now, &producer.transactional_id, identity, &wanted, 0) {
-                            Ok(((), effects)) => self.reply(at, Answer::Added(wanted), effects),
+                            Ok(((), effects)) => self.reply(at, Response::Added(wanted), effects),
                             Err(error) => self.reply_error(at, error),
                         }
                     }
@@ -444,16 +444,16 @@ impl Sim {
                         stage: Stage::New,
                     }),
                     4..=7 if !has_failed && !is_pending && wrote && (producer.version == 2 || !added.is_empty()) => {
-                        self.producers[at].doing = Doing::Ending { transaction, commit: true };
+                        self.producers[at].doing = ProducerState::Ending { transaction, commit: true };
                     }
                     // An abort does not wait for batches that are on their way.
                     8 if (wrote || self.random.one_in(4)) && (producer.version == 2 || !added.is_empty()) => {
-                        self.producers[at].doing = Doing::Ending { transaction, commit: false };
+                        self.producers[at].doing = ProducerState::Ending { transaction, commit: false };
                     }
                     _ => {}
                 }
             }
-            (Doing::Ending { commit, .. }, Some(identity)) => {
+            (ProducerState::Ending { commit, .. }, Some(identity)) => {
                 let request = EndTransaction {
                     transactional_id: producer.transactional_id,
                     producer: identity,
@@ -461,7 +461,7 @@ impl Sim {
                     client_version: producer.version,
                 };
                 match self.h.shard.end_transaction(self.h.now, &request) {
-                    Ok((next, effects)) => self.reply(at, Answer::Ended(next), effects),
+                    Ok((next, effects)) => self.reply(at, Response::Ended(next), effects),
                     Err(error) => self.reply_error(at, error),
                 }
             }
@@ -469,7 +469,7 @@ impl Sim {
         }
     }
 
-    fn reply(&mut self, at: usize, answer: Answer, effects: Effects) {
+    fn reply(&mut self, at: usize, answer: Response, effects: Effects) {
         let incarnation = self.producers[at].incarnation;
         match self.h.apply(effects) {
             Appended::Committed => self.answer(at, incarnation, answer),
@@ -477,20 +477,20 @@ impl Sim {
                 self.producers[at].is_waiting = true;
                 self.held.push((at, incarnation, answer));
             }
-            Appended::Refused(_) => self.answer(at, incarnation, Answer::Again),
+            Appended::Refused(_) => self.answer(at, incarnation, Response::Again),
         }
     }
 
     fn reply_error(&mut self, at: usize, error: ErrorCode) {
         let may_ask_again = matches!(error, ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorLoadInProgress);
-        let answer = if may_ask_again { Answer::Again } else { Answer::Failed };
+        let answer = if may_ask_again { Response::Again } else { Response::Failed };
         self.answer(at, self.producers[at].incarnation, answer);
     }
 
     /// Delivers the coordinator's response, which may get lost.
-    fn answer(&mut self, at: usize, incarnation: u64, answer: Answer) {
+    fn answer(&mut self, at: usize, incarnation: u64, answer: Response) {
         let producer = &mut self.producers[at];
-        if let Answer::Identity(identity) = answer {
+        if let Response::Identity(identity) = answer {
             // From now on the id belongs to this incarnation, whether it learns of it or not.
             self.owners.insert(producer.transactional_id.clone(), incarnation);
             let before = self.given.insert(identity, incarnation);
@@ -504,19 +504,19 @@ impl Sim {
             return;
         }
         match (answer, &mut producer.doing) {
-            (Answer::Identity(identity), Doing::Initializing) => {
+            (Response::Identity(identity), ProducerState::Initializing) => {
                 producer.identity = Some(identity);
-                producer.doing = Doing::Idle;
+                producer.doing = ProducerState::Idle;
             }
-            (Answer::Added(partitions), Doing::Writing { added, .. }) => added.extend(partitions),
-            (Answer::Ended(next), Doing::Ending { transaction, commit }) => {
+            (Response::Added(partitions), ProducerState::Writing { added, .. }) => added.extend(partitions),
+            (Response::Ended(next), ProducerState::Ending { transaction, commit }) => {
                 self.told.insert(*transaction, *commit);
                 if producer.version == 2 {
                     producer.identity = Some(next);
                 }
-                producer.doing = Doing::Idle;
+                producer.doing = ProducerState::Idle;
             }
-            (Answer::Failed, _) => {
+            (Response::Failed, _) => {
                 // Most producers start again; some continue with their identity (KIP-360).
                 let goes_on = self.random.one_in(3);
                 let kept = producer.identity.filter(|_| goes_on);
@@ -580,7 +580,7 @@ impl Sim {
 
     fn write_failed(&mut self, write: &Write) {
         let producer = &mut self.producers[write.at];
-        if let Doing::Writing { transaction, has_failed, .. } = &mut producer.doing
+        if let ProducerState::Writing { transaction, has_failed, .. } = &mut producer.doing
             && *transaction == write.transaction
         {
             *has_failed = true;
@@ -612,14 +612,14 @@ impl Sim {
     }
 
     fn check(&self) {
-        let outcomes = self.every_partition_tells_of_the_same_end();
-        self.producers_are_told_the_truth(&outcomes);
+        let outcomes = self.partitions_agree_on_outcomes();
+        self.acknowledged_outcomes_match_markers(&outcomes);
         self.readers_get_only_what_is_committed(&outcomes);
         self.replay_equals_live();
     }
 
     /// Returns whether each transaction was committed, which must be the same in all partitions.
-    fn every_partition_tells_of_the_same_end(&self) -> BTreeMap<u64, bool> {
+    fn partitions_agree_on_outcomes(&self) -> BTreeMap<u64, bool> {
         let mut outcomes: BTreeMap<u64, bool> = BTreeMap::new();
         for (partition, log) in &self.logs {
             for (transaction, outcome) in log.outcomes() {
@@ -631,7 +631,7 @@ impl Sim {
         outcomes
     }
 
-    fn producers_are_told_the_truth(&self, outcomes: &BTreeMap<u64, bool>) {
+    fn acknowledged_outcomes_match_markers(&self, outcomes: &BTreeMap<u64, bool>) {
         for (transaction, told) in &self.told {
             let outcome = outcomes.get(transaction).unwrap_or(told);
             assert_eq!(told, outcome, "seed {}: transaction {transaction} did not end as acknowledged", self.seed);

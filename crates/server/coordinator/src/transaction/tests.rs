@@ -239,7 +239,7 @@ fn identity(producer_id: i64, producer_epoch: i16) -> ProducerIdAndEpoch {
 }
 
 #[test]
-fn a_transaction_goes_from_nothing_to_complete() {
+fn transaction_goes_from_empty_to_complete() {
     let mut h = Harness::new(1);
     let producer = h.init(None).expect("an identity");
     assert_eq!(producer, identity(100, 0));
@@ -278,7 +278,7 @@ fn with_epoch_bumps_each_transaction_has_its_own_epoch() {
 }
 
 #[test]
-fn the_end_of_nothing_follows_kafkas_table() {
+fn end_txn_without_open_transaction_matches_kafka() {
     // For each state, the result of EndTxn with the previous and with the current epoch.
     let fenced = Err(ErrorCode::ProducerFenced);
     let wrong = Err(ErrorCode::InvalidTxnState);
@@ -335,7 +335,7 @@ fn a_new_producer_aborts_the_open_transaction_and_fences_the_one_before() {
 }
 
 #[test]
-fn a_producer_that_names_its_identity_goes_on_from_it() {
+fn init_with_current_id_and_epoch_bumps_the_epoch() {
     let mut h = Harness::new(2);
     let first = h.init(None).expect("an identity");
     let second = h.init(Some(first)).expect("the next epoch");
@@ -377,7 +377,7 @@ fn used_up_epochs_are_followed_by_a_new_producer_id() {
 }
 
 #[test]
-fn only_the_producer_of_now_adds_partitions() {
+fn only_the_current_producer_adds_partitions() {
     let mut h = Harness::new(1);
     let producer = h.init(None).expect("an identity");
     assert_eq!(h.add(identity(5, 0), &["a"], 0), Err(ErrorCode::InvalidProducerIdMapping));
@@ -422,7 +422,7 @@ fn a_transaction_that_is_open_too_long_is_aborted() {
 }
 
 #[test]
-fn a_clock_that_is_set_ends_no_transaction_and_keeps_none_open() {
+fn wall_clock_jumps_do_not_affect_transaction_timeouts() {
     const HOURS: i64 = 6 * 60 * 60 * 1000;
     for (jump_ms, before_ms) in [(HOURS, 0), (HOURS, 15_000), (-HOURS, 0), (-HOURS, 15_000)] {
         let mut h = Harness::new(2);
@@ -465,7 +465,7 @@ fn a_two_phase_commit_does_not_time_out() {
 }
 
 #[test]
-fn a_coordinator_goes_on_with_what_the_one_before_has_decided() {
+fn new_coordinator_completes_prepared_transactions() {
     let mut h = Harness::new(2);
     let producer = h.init(None).expect("an identity");
     h.add(producer, &["a", "b"], 2).expect("added");
@@ -482,7 +482,7 @@ fn a_coordinator_goes_on_with_what_the_one_before_has_decided() {
 }
 
 #[test]
-fn a_coordinator_that_goes_on_in_a_new_epoch_requests_its_markers_again() {
+fn markers_are_resent_in_a_new_coordinator_epoch() {
     let mut h = Harness::new(2);
     let producer = h.init(None).expect("an identity");
     h.add(producer, &["a"], 2).expect("added");
@@ -519,7 +519,7 @@ fn markers_wait_for_the_decision_to_be_committed() {
 }
 
 #[test]
-fn markers_that_fail_are_written_again_to_those_that_lack_them() {
+fn markers_are_retried_only_for_failed_partitions() {
     let mut h = Harness::new(1);
     let producer = h.init(None).expect("an identity");
     h.add(producer, &["a", "b", "c"], 0).expect("added");
@@ -575,7 +575,7 @@ fn transactional_ids_that_nobody_uses_are_forgotten() {
 }
 
 #[test]
-fn operators_see_what_they_filter_for() {
+fn list_transactions_applies_filters() {
     let mut h = Harness::new(2);
     let producer = h.init(None).expect("an identity");
     h.add(producer, &["b", "a"], 2).expect("added");

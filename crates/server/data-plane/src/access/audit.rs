@@ -11,7 +11,7 @@ use tracing::{Level, debug, info, trace};
 
 /// Which results of an authorization check are logged above TRACE.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Logged {
+pub(super) enum AuditPolicy {
     Always,
     IfAllowed,
     Never,
@@ -23,10 +23,10 @@ pub(super) struct Action<'a> {
     pub(super) resource: Resource<'a>,
     /// How often the request names the resource.
     pub(super) references: usize,
-    pub(super) logged: Logged,
+    pub(super) logged: AuditPolicy,
 }
 
-pub(super) fn shows_allowed() -> bool {
+pub(super) fn logs_allowed() -> bool {
     tracing::enabled!(target: AUTHORIZER, Level::DEBUG)
 }
 
@@ -40,8 +40,8 @@ pub(super) fn log(ctx: &RequestContext, host: &str, action: &Action<'_>, decisio
         )
     };
     match (decision.is_allowed(), action.logged) {
-        (false, Logged::Always) => info!(target: AUTHORIZER, "{}", message()),
-        (true, Logged::Always | Logged::IfAllowed) => debug!(target: AUTHORIZER, "{}", message()),
+        (false, AuditPolicy::Always) => info!(target: AUTHORIZER, "{}", message()),
+        (true, AuditPolicy::Always | AuditPolicy::IfAllowed) => debug!(target: AUTHORIZER, "{}", message()),
         _ => trace!(target: AUTHORIZER, "{}", message()),
     }
 }

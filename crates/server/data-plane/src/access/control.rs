@@ -15,15 +15,15 @@ use ottla_log::metadata::features::MetadataVersion;
 use ottla_log::metadata::image::{AccessControlEntry, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_security::acl::{Authorizer, host_text};
-use ottla_security::internal::why_network_is_inert;
-use ottla_server_common::complaints::Complaints;
+use ottla_security::internal::why_cidr_never_matches;
+use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_server_common::request_context::{Principal, RequestContext};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_wire::protocol::acls::{AclOperation, ResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::audit::{self, Action, Logged};
+use super::audit::{self, Action, AuditPolicy};
 
 /// The maximum number of principals that get their own denial counter.
 const MAX_COUNTED_PRINCIPALS: usize = 100;
@@ -36,14 +36,14 @@ pub struct AccessControl {
     /// Is 0 until the ACLs are loaded, and grows after each change of `authorizer`.
     version: AtomicU64,
     denials: Mutex<BTreeMap<String, u64>>,
-    early_requests: Complaints,
+    early_requests: WarningLimiter,
     clock: Arc<dyn Clock>,
 }
 
 impl AccessControl {
     pub fn new(authorizer: Authorizer, clock: Arc<dyn Clock>) -> AccessControl {
         let authorizer = RwLock::new(Arc::new(authorizer));
-        AccessControl { authorizer, version: AtomicU64::new(0), denials: Mutex::default(), early_requests: Complaints::default(), clock }
+        AccessControl { authorizer, version: AtomicU64::new(0), denials: Mutex::default(), early_requests: WarningLimiter::default(), clock }
     }
 
     pub fn is_loaded(&self) -> bool {
@@ -67,7 +67,7 @@ impl AccessControl {
         // Read the version first, so that a stale decision is never cached under a newer version.
         let version = self.version.load(Ordering::Acquire);
         let decide = || self.decide(ctx, action, version > 0);
-        match audit::shows_allowed() {
+        match audit::logs_allowed() {
             true => decide(),
             false => ctx.connection.rights.check(version, &ctx.principal, action.operation, action.resource, decide),
         }
@@ -76,7 +76,7 @@ impl AccessControl {
     fn decide(&self, ctx: &RequestContext, action: &Action<'_>, is_loaded: bool) -> Result<(), ErrorCode> {
         let authorizer = self.authorizer();
         if !is_loaded && !authorizer.is_super_user(&ctx.principal) {
-            return Err(self.refuse_early(ctx));
+            return Err(self.reject_not_ready(ctx));
         }
         let host = host_text(ctx.client_address.ip());
         let decision = authorizer.decide(&ctx.principal, &host, action.operation, action.resource);
@@ -84,7 +84,7 @@ impl AccessControl {
         if decision.is_allowed() {
             return Ok(());
         }
-        if action.logged == Logged::Always {
+        if action.logged == AuditPolicy::Always {
             self.count_denial(&ctx.principal);
         }
         Err(denial(action.resource.resource_type))
@@ -95,7 +95,7 @@ impl AccessControl {
     }
 
     /// Returns the code that Kafka sends for its `AuthorizerNotReadyException`.
-    fn refuse_early(&self, ctx: &RequestContext) -> ErrorCode {
+    fn reject_not_ready(&self, ctx: &RequestContext) -> ErrorCode {
         if self.early_requests.admit(self.clock.monotonic_ms()).is_some() {
             let (api, principal, address) = (ctx.api.name(), &ctx.principal, ctx.client_address);
             tracing::warn!(
@@ -129,9 +129,9 @@ fn has_networks(image: &MetadataImage) -> bool {
 }
 
 /// Logs one warning for the selected ACLs whose host is a network that can match no client.
-pub fn warn_of_inert_networks(image: &MetadataImage, is_news: impl Fn(&AccessControlEntry) -> bool) {
+pub fn warn_of_unmatchable_hosts(image: &MetadataImage, is_selected: impl Fn(&AccessControlEntry) -> bool) {
     let entries = image.acls.entries.values();
-    let mut reasons = entries.filter_map(|entry| why_network_is_inert(&entry.host, has_networks(image)).filter(|_| is_news(entry)));
+    let mut reasons = entries.filter_map(|entry| why_cidr_never_matches(&entry.host, has_networks(image)).filter(|_| is_selected(entry)));
     if let Some(reason) = reasons.next() {
         match reasons.count() {
             0 => tracing::warn!("an ACL has no effect: {reason}"),
@@ -153,7 +153,7 @@ impl Publisher for AccessControl {
         let (before, after) = (&delta.image().acls.entries, &image.acls.entries);
         let mut authorizer = Authorizer::clone(&self.authorizer());
         authorizer.set_matches_networks(has_networks(image));
-        warn_of_inert_networks(image, |entry| !before.contains_key(&entry.id));
+        warn_of_unmatchable_hosts(image, |entry| !before.contains_key(&entry.id));
         for id in before.keys().filter(|id| !after.contains_key(*id)) {
             authorizer.remove(*id);
         }

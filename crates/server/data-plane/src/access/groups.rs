@@ -16,7 +16,7 @@ pub trait Description {
 }
 
 /// Returns error entries for unauthorized groups, followed by `describe`'s results for the rest.
-pub async fn described<G: Description, F: Future<Output = Vec<G>>>(
+pub async fn describe_authorized<G: Description, F: Future<Output = Vec<G>>>(
     access: Access<'_>,
     mut group_ids: Vec<String>,
     with_operations: bool,

@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use self::audit::{Action, Logged};
-pub use self::control::{AccessControl, warn_of_inert_networks};
+use self::audit::{Action, AuditPolicy};
+pub use self::control::{AccessControl, warn_of_unmatchable_hosts};
 use ottla_log::metadata::image::ConfigResourceType;
 pub use ottla_security::acl::Resource;
 use ottla_server_common::request_context::RequestContext;
@@ -34,23 +34,23 @@ pub struct Access<'a> {
     /// `None` if everything is allowed.
     control: Option<&'a Arc<AccessControl>>,
     ctx: &'a RequestContext,
-    logged: Logged,
+    logged: AuditPolicy,
     references: usize,
 }
 
 impl<'a> Access<'a> {
     pub(crate) fn new(control: Option<&'a Arc<AccessControl>>, ctx: &'a RequestContext) -> Access<'a> {
-        Access { control, ctx, logged: Logged::Always, references: 1 }
+        Access { control, ctx, logged: AuditPolicy::Always, references: 1 }
     }
 
     /// Logs denials only at TRACE. For checks that filter a list or have a fallback permission.
     pub fn quietly(self) -> Access<'a> {
-        Access { logged: Logged::IfAllowed, ..self }
+        Access { logged: AuditPolicy::IfAllowed, ..self }
     }
 
     /// Logs all results only at TRACE. For checks that do not lead to a use of the resource.
     pub fn silently(self) -> Access<'a> {
-        Access { logged: Logged::Never, ..self }
+        Access { logged: AuditPolicy::Never, ..self }
     }
 
     /// Sets the number of partitions that the audit log reports for a check.

@@ -44,7 +44,7 @@ impl AddPartitionsToTxn {
     pub(crate) async fn ask(&self, call: AddPartitions) -> Results {
         let coordinator = self.coordinator.partition_for(&call.transactional_id);
         match self.brokers.leader(topic_name::TRANSACTION_STATE, coordinator) {
-            Some(Leader::ThisBroker) => self.ask_here(call).await,
+            Some(Leader::ThisBroker) => self.call_local(call).await,
             Some(Leader::Other(broker)) => {
                 let partitions = call.partitions.clone();
                 // There is no answer if the request ended with an internal error.
@@ -54,7 +54,7 @@ impl AddPartitionsToTxn {
         }
     }
 
-    async fn ask_here(&self, call: AddPartitions) -> Results {
+    async fn call_local(&self, call: AddPartitions) -> Results {
         let AddPartitions { transactional_id, producer, partitions, verify_only } = call;
         if verify_only {
             return self.coordinator.verify_partitions(transactional_id, producer, partitions).await;
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_of_the_whole_request_are_those_of_its_partitions() {
+    fn a_request_level_error_applies_to_every_partition() {
         assert_eq!(answer(call("a"), Err(ErrorCode::NetworkException)), [ErrorCode::NetworkException; 2]);
         assert_eq!(answer(call("a"), Err(ErrorCode::UnsupportedVersion)), [ErrorCode::None; 2]);
         let refused = AddPartitionsToTxnResponse { error_code: ErrorCode::ClusterAuthorizationFailed.code(), ..Default::default() };

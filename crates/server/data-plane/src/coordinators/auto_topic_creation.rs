@@ -23,7 +23,7 @@ use crate::access::Resource;
 use crate::context::Broker;
 
 /// Asks for the controller's default number of partitions or replicas.
-const NONE: i16 = -1;
+const USE_DEFAULT: i16 = -1;
 
 /// Begins to create those of `names` that may be created, with the broker's defaults, and waits
 /// briefly for them to be in the metadata image. Returns the others, each with the reason.
@@ -141,8 +141,8 @@ fn creatable_topic(config: &BrokerConfig, name: &str) -> CreatableTopic {
         // The broker's settings override the controller's defaults only if set explicitly.
         _ => {
             let is_set = |name: &str| config.originals().contains_key(name);
-            let partitions = if is_set("num.partitions") { config.num_partitions } else { i32::from(NONE) };
-            let replicas = if is_set("default.replication.factor") { config.default_replication_factor } else { i32::from(NONE) };
+            let partitions = if is_set("num.partitions") { config.num_partitions } else { i32::from(USE_DEFAULT) };
+            let replicas = if is_set("default.replication.factor") { config.default_replication_factor } else { i32::from(USE_DEFAULT) };
             (partitions, i16::try_from(replicas).unwrap_or(i16::MAX), Vec::new())
         }
     };

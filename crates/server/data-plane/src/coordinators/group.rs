@@ -28,7 +28,7 @@ use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataIma
 use ottla_log::metadata::publisher::Publisher;
 use ottla_replication::replicas::Replicas;
 use ottla_server_common::request_context::RequestContext;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::tasks::boxed;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
@@ -71,20 +71,20 @@ pub struct GroupCoordinator {
     /// Whether `group.coordinator.rebalance.protocols` names the streams protocol.
     streams_protocol_enabled: bool,
     keeps_topology_descriptions: bool,
-    newest: Arc<Mutex<Newest>>,
+    newest: Arc<Mutex<ShardInputs>>,
     dynamic_config: Arc<DynamicConfig>,
     replicas: Arc<Replicas>,
     tasks: tokio::runtime::Handle,
 }
 
 /// The metadata and the configs with which a new shard begins.
-struct Newest {
+struct ShardInputs {
     image: Arc<MetadataImage>,
     config: GroupCoordinatorConfig,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupOffset {
+pub struct CommittedGroupOffset {
     pub group_id: String,
     pub topic: String,
     pub partition: i32,
@@ -116,7 +116,7 @@ impl GroupCoordinator {
             load_buffer_bytes: usize::try_from(config.offsets_load_buffer_size).unwrap_or(1).max(1),
         });
         let commit_timeout_ms = group_config.offsets_commit_timeout_ms;
-        let newest = Arc::new(Mutex::new(Newest { image: Arc::default(), config: group_config.clone() }));
+        let newest = Arc::new(Mutex::new(ShardInputs { image: Arc::default(), config: group_config.clone() }));
         let of_new_shards = Arc::clone(&newest);
         let streams = streams_settings(config);
         let keeps_topology_descriptions = streams.keeps_descriptions;
@@ -245,7 +245,7 @@ impl GroupCoordinator {
     }
 
     pub async fn describe_consumer_groups(&self, group_ids: Vec<String>) -> Vec<ConsumerDescribedGroup> {
-        let described = side_by_side(group_ids, |group_id| async move {
+        let described = run_concurrently(group_ids, |group_id| async move {
             let failed = |group_id: String, error: ErrorCode| ConsumerDescribedGroup {
                 group_id,
                 error_code: error.code(),
@@ -300,7 +300,7 @@ impl GroupCoordinator {
     }
 
     pub async fn describe_streams_groups(&self, group_ids: Vec<String>, with_description: bool) -> Vec<StreamsDescribedGroup> {
-        let described = side_by_side(group_ids, |group_id| async move {
+        let described = run_concurrently(group_ids, |group_id| async move {
             let failed = |group_id: String, error: ErrorCode| StreamsDescribedGroup {
                 group_id,
                 error_code: error.code(),
@@ -398,7 +398,7 @@ impl GroupCoordinator {
     }
 
     pub async fn describe_groups(&self, group_ids: Vec<String>, api_version: i16) -> Vec<DescribedGroup> {
-        let described = side_by_side(group_ids, |group_id| async move {
+        let described = run_concurrently(group_ids, |group_id| async move {
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
             let group = self.runtime.read_committed(partition, move |view| Some(describe_group(view, &id, api_version))).await;
@@ -409,7 +409,7 @@ impl GroupCoordinator {
 
     pub async fn list_groups(&self, states_filter: Vec<String>, types_filter: Vec<String>) -> Result<Vec<ListedGroup>, ErrorCode> {
         let (states, types) = (Arc::new(states_filter), Arc::new(types_filter));
-        let of_partitions = side_by_side(self.runtime.partitions(), |partition| {
+        let of_partitions = run_concurrently(self.runtime.partitions(), |partition| {
             let (states, types) = (Arc::clone(&states), Arc::clone(&types));
             self.runtime.read_committed(partition, move |view| Some(list_groups(view, &states, &types)))
         });
@@ -446,11 +446,11 @@ impl GroupCoordinator {
 
     /// Returns every offset that the groups on this broker have committed, except those of shards
     /// that are still loading. It does not wait for replication either.
-    pub async fn committed_offsets(&self) -> Vec<GroupOffset> {
+    pub async fn committed_offsets(&self) -> Vec<CommittedGroupOffset> {
         let mut all = Vec::new();
         for partition in self.runtime.partitions() {
             let read = self.runtime.run_now(partition, |shard, _| {
-                let committed = shard.offsets().iter().map(|(group, topic, partition, committed)| GroupOffset {
+                let committed = shard.offsets().iter().map(|(group, topic, partition, committed)| CommittedGroupOffset {
                     group_id: group.to_owned(),
                     topic: topic.to_owned(),
                     partition,
@@ -475,7 +475,7 @@ impl GroupCoordinator {
     }
 
     pub async fn delete_groups(&self, group_ids: Vec<String>) -> Vec<DeletableGroupResult> {
-        let results = side_by_side(group_ids, |group_id| async move {
+        let results = run_concurrently(group_ids, |group_id| async move {
             let partition = self.partition_for(&group_id);
             let ids = vec![group_id.clone()];
             let deleted = self.runtime.write(partition, move |shard, _| Ok(shard.delete_groups(&ids))).await;
@@ -578,7 +578,7 @@ pub(crate) fn client(ctx: &RequestContext) -> ClientContext {
 
 /// Returns the config `group.KIND.SETTING` with its limits `group.KIND.min.SETTING` and
 /// `group.KIND.max.SETTING`.
-fn bounded(config: &BrokerConfig, kind: &str, setting: &str) -> Bounded {
+fn bounded_config(config: &BrokerConfig, kind: &str, setting: &str) -> Bounded {
     Bounded {
         default: int(config, &format!("group.{kind}.{setting}")),
         min: int(config, &format!("group.{kind}.min.{setting}")),
@@ -636,12 +636,12 @@ fn group_config(config: &BrokerConfig) -> GroupCoordinatorConfig {
         offsets_topic_replication_factor: config.offsets_topic_replication_factor,
         offsets_topic_segment_bytes: config.offsets_topic_segment_bytes,
         offsets_commit_timeout_ms: u64::try_from(config.offsets_commit_timeout_ms).unwrap_or(0),
-        consumer_session_timeout_ms: bounded(config, "consumer", "session.timeout.ms"),
-        consumer_heartbeat_interval_ms: bounded(config, "consumer", "heartbeat.interval.ms"),
-        consumer_assignment_interval_ms: bounded(config, "consumer", "assignment.interval.ms"),
-        streams_session_timeout_ms: bounded(config, "streams", "session.timeout.ms"),
-        streams_heartbeat_interval_ms: bounded(config, "streams", "heartbeat.interval.ms"),
-        streams_assignment_interval_ms: bounded(config, "streams", "assignment.interval.ms"),
+        consumer_session_timeout_ms: bounded_config(config, "consumer", "session.timeout.ms"),
+        consumer_heartbeat_interval_ms: bounded_config(config, "consumer", "heartbeat.interval.ms"),
+        consumer_assignment_interval_ms: bounded_config(config, "consumer", "assignment.interval.ms"),
+        streams_session_timeout_ms: bounded_config(config, "streams", "session.timeout.ms"),
+        streams_heartbeat_interval_ms: bounded_config(config, "streams", "heartbeat.interval.ms"),
+        streams_assignment_interval_ms: bounded_config(config, "streams", "assignment.interval.ms"),
         streams_initial_rebalance_delay_ms: Bounded {
             default: int(config, "group.streams.initial.rebalance.delay.ms"),
             min: 0,
@@ -657,9 +657,9 @@ fn group_config(config: &BrokerConfig) -> GroupCoordinatorConfig {
         consumer_assignors: consumer_assignors(config),
         consumer_migration_policy: MigrationPolicy::parse(config.value("group.consumer.migration.policy").as_str().unwrap_or_default()),
         consumer_regex_refresh_interval_ms: config.long("group.consumer.regex.refresh.interval.ms"),
-        share_session_timeout_ms: bounded(config, "share", "session.timeout.ms"),
-        share_heartbeat_interval_ms: bounded(config, "share", "heartbeat.interval.ms"),
-        share_assignment_interval_ms: bounded(config, "share", "assignment.interval.ms"),
+        share_session_timeout_ms: bounded_config(config, "share", "session.timeout.ms"),
+        share_heartbeat_interval_ms: bounded_config(config, "share", "heartbeat.interval.ms"),
+        share_assignment_interval_ms: bounded_config(config, "share", "assignment.interval.ms"),
         share_max_size: usize::try_from(config.long("group.share.max.size")).unwrap_or(0),
         share_initialize_retry_interval_ms: config.long("group.share.initialize.retry.interval.ms"),
         ..GroupCoordinatorConfig::default()

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_ends_the_load_and_changes_nothing_that_was_written() {
+    fn a_flipped_bit_fails_the_load_and_never_yields_wrong_records() {
         let mut bytes = Vec::new();
         for base_offset in [0i64, 3, 6] {
             let mut builder = BatchBuilder::new(Compression::None);

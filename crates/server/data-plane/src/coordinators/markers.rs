@@ -65,7 +65,7 @@ impl MarkerWriter {
         let sent: Vec<_> =
             elsewhere.into_iter().map(|(leader, partitions)| self.others.submit(leader, SentMarker { marker, partitions })).collect();
         if !here.is_empty() {
-            results.extend(self.write_here(vec![(marker, here)]).await.into_iter().flatten());
+            results.extend(self.write_local(vec![(marker, here)]).await.into_iter().flatten());
         }
         for answer in sent {
             // Partitions without a result get the marker again.
@@ -76,7 +76,7 @@ impl MarkerWriter {
 
     /// Writes markers to partitions that this broker leads. Returns the results of each marker. All
     /// markers are appended before this waits for their replication.
-    pub(crate) async fn write_here(&self, markers: Vec<(TransactionMarker, Vec<TopicPartition>)>) -> Vec<MarkerResults> {
+    pub(crate) async fn write_local(&self, markers: Vec<(TransactionMarker, Vec<TopicPartition>)>) -> Vec<MarkerResults> {
         let mut results = vec![Vec::new(); markers.len()];
         let (mut appended, mut of_groups) = (Vec::new(), Vec::new());
         for (at, (marker, partitions)) in markers.into_iter().enumerate() {

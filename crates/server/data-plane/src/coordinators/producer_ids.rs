@@ -17,7 +17,7 @@ use ottla_wire::protocol::messages::AllocateProducerIdsRequest;
 use tokio::sync::Notify;
 
 /// The next block is prefetched when fewer ids than this are left (a tenth of a block).
-const RESERVE: i64 = 100;
+const PREFETCH_THRESHOLD: i64 = 100;
 
 /// The unused ids. `next` is empty if `current` is.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ impl Blocks {
     }
 
     fn is_low(&self) -> bool {
-        self.next.is_empty() && self.current.end - self.current.start < RESERVE
+        self.next.is_empty() && self.current.end - self.current.start < PREFETCH_THRESHOLD
     }
 }
 
@@ -110,14 +110,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_block_is_wanted_early_and_follows_without_a_gap() {
+    fn the_next_block_is_prefetched_and_used_without_a_gap() {
         let mut blocks = Blocks::default();
         assert_eq!((blocks.take(), blocks.is_low()), (None, true));
-        blocks.add(0..RESERVE);
+        blocks.add(0..PREFETCH_THRESHOLD);
         assert!(!blocks.is_low());
         assert_eq!((blocks.take(), blocks.is_low()), (Some(0), true));
         blocks.add(5000..5001);
         assert!(!blocks.is_low());
-        assert_eq!(Vec::from_iter(std::iter::from_fn(|| blocks.take())), Vec::from_iter((1..RESERVE).chain([5000])));
+        assert_eq!(Vec::from_iter(std::iter::from_fn(|| blocks.take())), Vec::from_iter((1..PREFETCH_THRESHOLD).chain([5000])));
     }
 }

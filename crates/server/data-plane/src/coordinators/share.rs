@@ -107,7 +107,7 @@ impl ShareCoordinator {
             Ok((answer, effects)) => Ok((Ok(answer), effects)),
             Err(refused) => Ok((Err(refused), Effects::default())),
         });
-        answer.await.unwrap_or_else(|code| Err(unable(what, code)))
+        answer.await.unwrap_or_else(|code| Err(operation_error(what, code)))
     }
 
     /// See [`ShareShard::initialize_state`].
@@ -141,7 +141,7 @@ impl ShareCoordinator {
     pub async fn read_summary(&self, key: SharePartitionKey) -> Result<StateSummary, ShareStateError> {
         let (partition, topic_exists) = (self.partition_for(&key), self.has_topic_partition(&key));
         let summary = self.runtime.read_committed(partition, move |view| Some(view.committed.read_state_summary(&key, topic_exists)));
-        summary.await.unwrap_or_else(|code| Err(unable("read", code)))
+        summary.await.unwrap_or_else(|code| Err(operation_error("read", code)))
     }
 
     /// Removes the states of deleted topics, in the background.
@@ -187,7 +187,7 @@ impl ShareCoordinator {
     }
 }
 
-fn unable(what: &str, code: ErrorCode) -> ShareStateError {
+fn operation_error(what: &str, code: ErrorCode) -> ShareStateError {
     ShareStateError { code, message: format!("Unable to {what} share group state: {}", code.message()) }
 }
 

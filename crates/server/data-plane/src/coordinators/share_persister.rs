@@ -21,7 +21,7 @@ use super::share::ShareCoordinator;
 use crate::inter_broker::{InterBroker, Leader};
 
 /// The exponential backoff between retries.
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::MAX);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::MAX);
 /// All attempts take about 13 seconds, which is longer than a broker's default session.
 const ATTEMPTS: u32 = 9;
 
@@ -170,7 +170,7 @@ async fn with_retries<T, F: Future<Output = Result<T, ShareStateError>>>(mut req
     };
     for failures in 0..ATTEMPTS - 1 {
         match request().await {
-            Err(error) if is_retriable(error.code) => tokio::time::sleep(PAUSES.exact(failures)).await,
+            Err(error) if is_retriable(error.code) => tokio::time::sleep(RETRY_BACKOFF.exact(failures)).await,
             other => return other,
         }
     }

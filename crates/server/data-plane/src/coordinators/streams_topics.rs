@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_asked_for_once_at_a_time() {
+    fn only_one_create_request_per_topic_is_in_flight() {
         let mut state = State::default();
         let first = names(&state.begin(topics(&["a", "b"]), 0));
         assert_eq!(first, ["a", "b"]);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_holds_until_it_expires() {
+    fn an_error_is_cached_until_it_expires() {
         let mut state = State::default();
         let asked = names(&state.begin(topics(&["a"]), 0));
         let error = ("a".to_owned(), "no".to_owned());
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_do_not_pile_up() {
+    fn the_error_cache_is_bounded() {
         let mut state = State::default();
         for number in 0..2 * MAX_ERRORS {
             state.done(&[], vec![(number.to_string(), String::new())], number as u64, 1_000_000);

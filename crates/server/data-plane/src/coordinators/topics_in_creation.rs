@@ -7,15 +7,15 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 
 /// A channel that closes when a request to the controller has ended.
-type End = watch::Receiver<()>;
+type Completion = watch::Receiver<()>;
 
 #[derive(Debug, Default)]
-pub struct TopicsInCreation(Mutex<HashMap<String, End>>);
+pub struct TopicsInCreation(Mutex<HashMap<String, Completion>>);
 
 impl TopicsInCreation {
     /// Removes the in-flight topics from `names` and registers the rest under `end`; the caller
     /// must create those. Returns the completion channels for all the original names.
-    pub(super) fn begin(&self, names: &mut Vec<&str>, end: &End) -> Vec<End> {
+    pub(super) fn begin(&self, names: &mut Vec<&str>, end: &Completion) -> Vec<Completion> {
         let (mut topics, mut ends) = (self.0.lock(), Vec::new());
         names.retain(|&name| {
             let under_way = topics.entry(name.to_owned()).or_insert_with(|| end.clone());
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_is_asked_for_once_at_a_time() {
+    fn only_one_create_request_per_topic_is_in_flight() {
         let topics = TopicsInCreation::default();
         let to_ask_for = |mut names: Vec<&'static str>| {
             assert_eq!(names.len(), topics.begin(&mut names, &watch::channel(()).1).len());

@@ -25,7 +25,7 @@ use ottla_log::metadata::features::TRANSACTION_VERSION;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::metadata::publisher::Publisher;
 use ottla_replication::replicas::Replicas;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::tasks::boxed;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_name;
@@ -158,7 +158,7 @@ impl TransactionCoordinator {
 
     pub async fn list_transactions(&self, filter: TransactionFilter, now_ms: i64) -> Result<Vec<ListedTransaction>, ErrorCode> {
         let filter = Arc::new(filter);
-        let of_partitions = side_by_side(self.runtime.partitions(), |partition| {
+        let of_partitions = run_concurrently(self.runtime.partitions(), |partition| {
             let filter = Arc::clone(&filter);
             self.runtime.read_committed(partition, move |view| Some(view.committed.list_transactions(&filter, now_ms)))
         });

@@ -79,8 +79,8 @@ pub(crate) async fn verify(
     let config = broker.config();
     let millis = |name: &str| Duration::from_millis(u64::try_from(config.long(name)).unwrap_or(0));
     let backoff = millis("add.partitions.to.txn.retry.backoff.ms");
-    let patience = millis("add.partitions.to.txn.retry.backoff.max.ms").min(millis("request.timeout.ms"));
-    let deadline = tokio::time::Instant::now() + patience;
+    let max_wait = millis("add.partitions.to.txn.retry.backoff.max.ms").min(millis("request.timeout.ms"));
+    let deadline = tokio::time::Instant::now() + max_wait;
     loop {
         // Registered before the coordinator is called, so that no completion is missed.
         let mut completed = std::pin::pin!(broker.transactions.completions().notified());

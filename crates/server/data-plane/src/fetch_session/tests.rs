@@ -3,8 +3,8 @@ use ottla_wire::protocol::records::Records;
 
 use super::*;
 
-fn wanted(partition: i32) -> WantedPartition {
-    WantedPartition {
+fn wanted(partition: i32) -> PartitionFetch {
+    PartitionFetch {
         topic: TopicKey::Name("t".into()),
         partition,
         current_leader_epoch: -1,
@@ -29,7 +29,7 @@ fn sessions(max: usize) -> FetchSessions {
     FetchSessions::new(max, Random::new(1))
 }
 
-const CONSUMER: Viewpoint = Viewpoint {
+const CONSUMER: ReaderView = ReaderView {
     isolation: FetchIsolation::HighWatermark,
     follower: None,
     registered_epoch: None,
@@ -37,13 +37,13 @@ const CONSUMER: Viewpoint = Viewpoint {
     place: None,
     rights: None,
 };
-const CLIENT: SessionTerms = SessionTerms { uses_topic_ids: false, is_privileged: false, owner: None, viewpoint: CONSUMER };
+const CLIENT: SessionParams = SessionParams { uses_topic_ids: false, is_privileged: false, owner: None, viewpoint: CONSUMER };
 
 fn new_session(sessions: &FetchSessions, count: i32, now_ms: u64) -> i32 {
     new_session_of(CLIENT, sessions, count, now_ms)
 }
 
-fn new_session_of(terms: SessionTerms, sessions: &FetchSessions, count: i32, now_ms: u64) -> i32 {
+fn new_session_of(terms: SessionParams, sessions: &FetchSessions, count: i32, now_ms: u64) -> i32 {
     let context = sessions.open(0, 0, terms, (0..count).map(wanted).collect(), &[], now_ms).expect("a full request");
     let results = (0..count).map(|partition| result(partition, 0, b"")).collect();
     sessions.close(&context, results, now_ms).0
@@ -51,15 +51,15 @@ fn new_session_of(terms: SessionTerms, sessions: &FetchSessions, count: i32, now
 
 #[test]
 fn only_its_owner_continues_or_closes_a_session() {
-    let (sessions, of) = (sessions(10), |user| SessionTerms { owner: Some(Arc::new(Principal::user(user))), ..CLIENT });
+    let (sessions, of) = (sessions(10), |user| SessionParams { owner: Some(Arc::new(Principal::user(user))), ..CLIENT });
     let id = new_session_of(of("alice"), &sessions, 1, 0);
     let open = |user, epoch| sessions.open(id, epoch, of(user), vec![], &[], 0).err();
     assert_eq!([open("eve", 1), open("eve", FINAL_EPOCH), open("alice", 1)], [Some(ErrorCode::FetchSessionIdNotFound), None, None]);
 }
 
 #[test]
-fn an_impossible_name_gets_no_session() {
-    let (sessions, long) = (sessions(10), WantedPartition { topic: TopicKey::Name("t".repeat(1000).into()), ..wanted(0) });
+fn an_overlong_topic_name_gets_no_session() {
+    let (sessions, long) = (sessions(10), PartitionFetch { topic: TopicKey::Name("t".repeat(1000).into()), ..wanted(0) });
     let context = sessions.open(0, 0, CLIENT, vec![long], &[], 0).expect("a full request");
     assert_eq!(sessions.close(&context, Vec::new(), 0).0, NO_SESSION);
 }
@@ -97,7 +97,7 @@ fn a_batch_above_the_limit_is_sent_whichever_partitions_are_busy() {
 }
 
 #[test]
-fn an_error_is_told_and_so_is_its_end() {
+fn a_partition_error_and_its_recovery_are_both_reported() {
     let sessions = sessions(10);
     let id = new_session(&sessions, 1, 0);
     let context = sessions.open(id, 1, CLIENT, vec![], &[], 0).expect("the session");
@@ -126,7 +126,7 @@ fn wrong_ids_epochs_and_topic_forms_are_refused() {
     assert_eq!(sessions.open(id ^ 1, 1, CLIENT, vec![], &[], 0).err(), Some(ErrorCode::FetchSessionIdNotFound));
     assert_eq!(sessions.open(id, 2, CLIENT, vec![], &[], 0).err(), Some(ErrorCode::InvalidFetchSessionEpoch));
     assert_eq!(
-        sessions.open(id, 1, SessionTerms { uses_topic_ids: true, ..CLIENT }, vec![], &[], 0).err(),
+        sessions.open(id, 1, SessionParams { uses_topic_ids: true, ..CLIENT }, vec![], &[], 0).err(),
         Some(ErrorCode::FetchSessionTopicIdError)
     );
     sessions.open(id, -1, CLIENT, vec![], &[], 0).expect("closing");
@@ -143,9 +143,9 @@ fn a_full_cache_gives_no_session_until_one_is_stale_or_smaller() {
 }
 
 #[test]
-fn followers_replace_clients_and_not_the_reverse() {
+fn follower_sessions_evict_client_sessions_but_not_the_reverse() {
     let sessions = sessions(1);
-    let follower = || SessionTerms { is_privileged: true, ..CLIENT };
+    let follower = || SessionParams { is_privileged: true, ..CLIENT };
     let client = new_session(&sessions, 9, 0);
     assert_ne!(client, 0);
     let first = new_session_of(follower(), &sessions, 1, 1);
@@ -161,7 +161,7 @@ fn to_read(context: &FetchContext) -> Vec<i32> {
 }
 
 /// Returns a session whose partitions are all idle, and their waiters. Its next epoch is 2.
-fn resting(sessions: &FetchSessions, count: i32) -> (i32, Vec<WaiterSet>) {
+fn idle_session(sessions: &FetchSessions, count: i32) -> (i32, Vec<WaiterSet>) {
     let id = new_session(sessions, count, 0);
     let context = sessions.open(id, 1, CLIENT, vec![], &[], 0).expect("the session");
     let sets: Vec<WaiterSet> = (0..count).map(|_| WaiterSet::default()).collect();
@@ -174,7 +174,7 @@ fn resting(sessions: &FetchSessions, count: i32) -> (i32, Vec<WaiterSet>) {
 #[test]
 fn partitions_are_still_found_after_others_were_forgotten() {
     let sessions = sessions(10);
-    let (id, sets) = resting(&sessions, 6);
+    let (id, sets) = idle_session(&sessions, 6);
     let open = |epoch, forgotten: &[i32]| {
         let forgotten: Vec<_> = forgotten.iter().map(|&partition| (TopicKey::Name("t".into()), partition)).collect();
         sessions.open(id, epoch, CLIENT, vec![], &forgotten, 0).expect("the session")
@@ -188,30 +188,30 @@ fn partitions_are_still_found_after_others_were_forgotten() {
 }
 
 #[test]
-fn other_rights_or_another_kind_of_reader_wake_all_partitions() {
-    let seen_from = |viewpoint| SessionTerms { viewpoint, ..CLIENT };
+fn changed_acls_or_reader_kind_wake_all_partitions() {
+    let seen_from = |viewpoint| SessionParams { viewpoint, ..CLIENT };
     for (terms, count) in [
         (CLIENT, 0),
-        (SessionTerms { is_privileged: true, ..CLIENT }, 3),
-        (seen_from(Viewpoint { rights: Some((2, IpAddr::from([127, 0, 0, 1]))), ..CONSUMER }), 3),
-        (seen_from(Viewpoint { place: Some(("rack".to_owned(), "PLAINTEXT".into())), ..CONSUMER }), 3),
-        (seen_from(Viewpoint { isolation: FetchIsolation::TransactionCommitted, ..CONSUMER }), 3),
+        (SessionParams { is_privileged: true, ..CLIENT }, 3),
+        (seen_from(ReaderView { rights: Some((2, IpAddr::from([127, 0, 0, 1]))), ..CONSUMER }), 3),
+        (seen_from(ReaderView { place: Some(("rack".to_owned(), "PLAINTEXT".into())), ..CONSUMER }), 3),
+        (seen_from(ReaderView { isolation: FetchIsolation::TransactionCommitted, ..CONSUMER }), 3),
     ] {
         let sessions = sessions(10);
-        let (id, _sets) = resting(&sessions, 3);
+        let (id, _sets) = idle_session(&sessions, 3);
         assert_eq!(sessions.open(id, 2, terms, vec![], &[], 0).expect("the session").wanted.len(), count);
     }
 }
 
 #[test]
-fn a_request_that_was_overtaken_leaves_the_news_to_the_later_one() {
+fn a_superseded_request_leaves_changed_partitions_to_the_newer_one() {
     let sessions = sessions(10);
-    let (id, sets) = resting(&sessions, 2);
+    let (id, sets) = idle_session(&sessions, 2);
     let mut earlier = sessions.open(id, 2, CLIENT, vec![wanted(0)], &[], 0).expect("the session");
     let mut later = sessions.open(id, 3, CLIENT, vec![], &[], 0).expect("the session");
     sets[1].wake_all();
-    earlier.take_news();
-    later.take_news();
+    earlier.take_changed();
+    later.take_changed();
     assert_eq!((to_read(&earlier), to_read(&later)), (vec![0], vec![0, 1]));
     assert!(earlier.rest(&wanted(0)).is_none());
 }
@@ -219,7 +219,7 @@ fn a_request_that_was_overtaken_leaves_the_news_to_the_later_one() {
 #[test]
 fn the_sweep_reads_every_partition_in_slices() {
     let sessions = sessions(10);
-    let (id, _sets) = resting(&sessions, 4);
+    let (id, _sets) = idle_session(&sessions, 4);
     let open = |epoch, now_ms| to_read(&sessions.open(id, epoch, CLIENT, vec![], &[], now_ms).expect("the session"));
     assert_eq!([open(2, 1), open(3, SWEEP_MS / 2), open(4, SWEEP_MS)], [vec![], vec![0, 1], vec![0, 1, 2, 3]]);
 }

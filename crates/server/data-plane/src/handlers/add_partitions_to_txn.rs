@@ -15,7 +15,7 @@ use std::sync::Arc;
 use ottla_coordinator::transaction::ProducerIdAndEpoch;
 use ottla_coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
 use ottla_server_common::request_context::RequestContext;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic, with_each};
 use ottla_wire::protocol::acls::AclOperation::{ClusterAction, Write};
@@ -46,7 +46,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     }
     ctx.exempt_from_quotas();
     let add = |transaction| add(broker, ctx.api_version, transaction, BTreeSet::new());
-    AddPartitionsToTxnResponse { results_by_transaction: side_by_side(request.transactions, add).await, ..Default::default() }
+    AddPartitionsToTxnResponse { results_by_transaction: run_concurrently(request.transactions, add).await, ..Default::default() }
 }
 
 async fn add_for_producer(
@@ -56,7 +56,7 @@ async fn add_for_producer(
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let access = broker.access(ctx);
     if let Err(error) = access.check(Write, Resource::transactional_id(&transaction.transactional_id)) {
-        return refusals(&transaction, |_, _| error);
+        return error_results(&transaction, |_, _| error);
     }
     // Only coordinators write to internal topics, so a client's transaction cannot include them.
     let is_denied = |name: &&String| topic_name::is_internal(name) || !access.may(Write, Resource::topic(name));
@@ -83,7 +83,7 @@ async fn add(
     };
     if transaction.topics.iter().any(|topic| topic.partitions.iter().any(|&partition| problem(&topic.name, partition).is_some())) {
         let topic_results =
-            refusals(&transaction, |topic, partition| problem(topic, partition).unwrap_or(ErrorCode::OperationNotAttempted));
+            error_results(&transaction, |topic, partition| problem(topic, partition).unwrap_or(ErrorCode::OperationNotAttempted));
         return AddPartitionsToTxnResult { transactional_id: id, topic_results, ..Default::default() };
     }
     let partitions = partitions_of(&transaction);
@@ -101,7 +101,7 @@ async fn add(
 }
 
 /// Returns an error for each partition. A name is copied only once, because it may be very long.
-fn refusals(transaction: &AddPartitionsToTxnTransaction, error: impl Fn(&str, i32) -> ErrorCode) -> Vec<AddPartitionsToTxnTopicResult> {
+fn error_results(transaction: &AddPartitionsToTxnTransaction, error: impl Fn(&str, i32) -> ErrorCode) -> Vec<AddPartitionsToTxnTopicResult> {
     let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for topic in transaction.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
         topics.entry(&topic.name).or_default().extend(&topic.partitions);

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn software_names_are_plain() {
+    fn client_software_names_are_validated() {
         assert!(["a", "apache-kafka-java", "4.3.0", "sarama"].into_iter().all(is_software_name));
         assert!(!["", "-a", "a-", "a b", "ä", "a_b"].into_iter().any(is_software_name));
     }

@@ -43,7 +43,7 @@ use ottla_wire::protocol::records::Records;
 
 use crate::access::{Access, Resource};
 use crate::context::Broker;
-use crate::fetch_session::{FetchContext, SessionTerms, TopicKey, Viewpoint, WantedPartition};
+use crate::fetch_session::{FetchContext, SessionParams, TopicKey, ReaderView, PartitionFetch};
 use crate::leader_endpoints;
 
 /// The only `replica.selector.class` that does not always choose the leader.
@@ -51,10 +51,10 @@ pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAware
 
 /// How long a follower's fetch waits for this broker to learn a newer leader epoch. Metadata
 /// normally reaches all brokers within milliseconds.
-pub const EARLY_FOLLOWER_PATIENCE_MS: u32 = 50;
+pub const LEADER_EPOCH_WAIT_MS: u32 = 50;
 
 /// The result of reading all partitions once.
-pub struct Pass {
+pub struct ReadPass {
     results: Vec<(TopicKey, PartitionData)>,
     bytes: usize,
     /// Whether to respond at once, because a partition has an error or the reader's log diverged.
@@ -67,7 +67,7 @@ pub struct Pass {
 }
 
 /// A partition of a request, or the reason why it cannot be read.
-pub type Found = Result<Arc<Partition>, ErrorCode>;
+pub type PartitionLookup = Result<Arc<Partition>, ErrorCode>;
 
 /// The limits of a request, from its fields and the broker's configs.
 pub struct Limits {
@@ -112,7 +112,7 @@ pub fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Re
     let mut requested = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in &request.topics {
         let topic_key = key(&topic.topic, topic.topic_id);
-        requested.extend(topic.partitions.iter().map(|partition| WantedPartition {
+        requested.extend(topic.partitions.iter().map(|partition| PartitionFetch {
             topic: topic_key.clone(),
             partition: partition.partition,
             current_leader_epoch: partition.current_leader_epoch,
@@ -144,7 +144,7 @@ pub fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Re
     let reads_followers = ctx.api_version >= 11 || replica_id == DEBUGGING_REPLICA;
     let place = (follower.is_none() && !request.rack_id.is_empty() && has_rack_aware_selector(broker))
         .then(|| (request.rack_id.clone(), Arc::clone(&ctx.listener_name)));
-    let viewpoint = Viewpoint {
+    let viewpoint = ReaderView {
         isolation,
         follower,
         registered_epoch: follower.and_then(|(id, _)| registered_epoch(broker, id)),
@@ -152,7 +152,7 @@ pub fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Re
         place: place.clone(),
         rights: broker.access(ctx).basis(),
     };
-    let terms = SessionTerms { uses_topic_ids: by_id, is_privileged, owner, viewpoint };
+    let terms = SessionParams { uses_topic_ids: by_id, is_privileged, owner, viewpoint };
     let context = broker.fetch_sessions.open(request.session_id, request.session_epoch, terms, requested, &forgotten, now_ms)?;
     let max_bytes = usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
     let burst = if is_client { broker.quotas.fetch_burst(ctx) } else { None };
@@ -187,9 +187,9 @@ pub async fn answer(broker: &Broker, ctx: &RequestContext, context: &mut FetchCo
         // The box keeps the future of all other requests small.
         Box::pin(remote::complete(broker, ctx, context, limits, &mut pass, &mut partitions)).await;
     }
-    let Pass { results, exhausted, .. } = pass;
+    let ReadPass { results, exhausted, .. } = pass;
     if ctx.account.is_some() && limits.is_client {
-        let throttle_ms = broker.quotas.settle_fetch(ctx, response_bytes(&results));
+        let throttle_ms = broker.quotas.charge_fetch(ctx, response_bytes(&results));
         if throttle_ms > 0 {
             // The session is unchanged, so the client fetches the same records again.
             return FetchResponse { session_id: context.session_id(), ..Default::default() };
@@ -198,24 +198,24 @@ pub async fn answer(broker: &Broker, ctx: &RequestContext, context: &mut FetchCo
     let (session_id, results) = broker.fetch_sessions.close(context, results, broker.clock.monotonic_ms());
     for (at, wake_ups) in exhausted {
         if let Ok(partition) = &partitions[at] {
-            rest(context, &context.wanted[at], partition, limits, wake_ups);
+            mark_idle(context, &context.wanted[at], partition, limits, wake_ups);
         }
     }
     let image = broker.image();
     match limits.follower {
         None => count(broker, &image, &results),
-        Some((follower, _)) => count_copied(broker, follower, &results),
+        Some((follower, _)) => count_replicated(broker, follower, &results),
     }
     respond(broker, &image, ctx, session_id, results)
 }
 
 /// Marks a partition idle in the session until its wake-up count exceeds `wake_ups`.
-pub fn rest(context: &FetchContext, wanted: &WantedPartition, partition: &Partition, limits: &Limits, wake_ups: u64) {
+pub fn mark_idle(context: &FetchContext, wanted: &PartitionFetch, partition: &Partition, limits: &Limits, wake_ups: u64) {
     let watch = match limits.follower {
         None => context.rest(wanted),
         Some((replica_id, broker_epoch)) => {
             let follower = FollowerFetch { replica_id, broker_epoch, log_start_offset: wanted.log_start_offset };
-            partition.rest_follower(&follower, wanted.fetch_offset, || context.rest(wanted))
+            partition.mark_follower_idle(&follower, wanted.fetch_offset, || context.rest(wanted))
         }
     };
     if let Some(watch) = watch {
@@ -225,7 +225,7 @@ pub fn rest(context: &FetchContext, wanted: &WantedPartition, partition: &Partit
 
 /// Reads until there is enough to answer, or the time is up. Partitions of the session that wake
 /// meanwhile join the request.
-pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &Limits) -> (Pass, Vec<Found>) {
+pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &Limits) -> (ReadPass, Vec<PartitionLookup>) {
     let mut partitions = find(broker, broker.access(ctx), &context.wanted, limits);
     let is_follower = limits.follower.is_some();
     let mut is_over = limits.max_wait_ms == 0 || (context.wanted.is_empty() && !context.is_incremental());
@@ -242,12 +242,12 @@ pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut F
             return (pass, partitions);
         }
         is_first = pass.is_early;
-        let max_wait_ms = if pass.is_early { limits.max_wait_ms.min(EARLY_FOLLOWER_PATIENCE_MS) } else { limits.max_wait_ms };
+        let max_wait_ms = if pass.is_early { limits.max_wait_ms.min(LEADER_EPOCH_WAIT_MS) } else { limits.max_wait_ms };
         // Free the results before waiting, because thousands of requests may wait at once.
         drop(pass);
         let (waiter, begun, registrations) = waiting.get_or_insert_with(|| {
             let waiter = Waiter::new();
-            context.send_news_to(&waiter);
+            context.wake_on_change(&waiter);
             (waiter, tokio::time::Instant::now(), Vec::with_capacity(partitions.len()))
         });
         for partition in partitions[registered..].iter().flatten() {
@@ -261,19 +261,19 @@ pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut F
             ctx.waited.add(asleep.elapsed());
         }
         registered = partitions.len();
-        is_hurried |= context.take_news();
+        is_hurried |= context.take_changed();
         if context.wanted.len() > registered {
             partitions.extend(find(broker, broker.access(ctx), &context.wanted[registered..], limits));
         }
     }
 }
 
-pub fn wake_ups(partitions: &[Found], is_follower: bool) -> u64 {
+pub fn wake_ups(partitions: &[PartitionLookup], is_follower: bool) -> u64 {
     partitions.iter().flatten().map(|partition| partition.waiters(is_follower).wake_ups()).sum()
 }
 
 /// Returns the partitions of a request in its order, with an error for each that cannot be read.
-pub fn find(broker: &Broker, access: Access<'_>, wanted: &[WantedPartition], limits: &Limits) -> Vec<Found> {
+pub fn find(broker: &Broker, access: Access<'_>, wanted: &[PartitionFetch], limits: &Limits) -> Vec<PartitionLookup> {
     if limits.follower.is_some() && !limits.is_privileged {
         return vec![Err(ErrorCode::TopicAuthorizationFailed); wanted.len()];
     }
@@ -298,7 +298,7 @@ pub fn find(broker: &Broker, access: Access<'_>, wanted: &[WantedPartition], lim
 
 /// Sets an authorization error on the partitions that the client may not read. This includes cached
 /// session partitions, so a revoked permission takes effect with the next request.
-pub fn deny_unreadable(access: Access<'_>, image: &MetadataImage, wanted: &[WantedPartition], partitions: &mut [Found]) {
+pub fn deny_unreadable(access: Access<'_>, image: &MetadataImage, wanted: &[PartitionFetch], partitions: &mut [PartitionLookup]) {
     let mut start = 0;
     for of_topic in wanted.chunk_by(|a, b| a.topic == b.topic) {
         let name = match &of_topic[0].topic {
@@ -313,8 +313,8 @@ pub fn deny_unreadable(access: Access<'_>, image: &MetadataImage, wanted: &[Want
 }
 
 /// Reads all partitions once. With `is_first`, also records a follower's fetch offsets.
-pub fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limits: &Limits, is_first: bool) -> Pass {
-    let mut pass = Pass { results: Vec::with_capacity(partitions.len()), bytes: 0, urgent: false, is_early: false, exhausted: Vec::new() };
+pub fn read(broker: &Broker, context: &FetchContext, partitions: &[PartitionLookup], limits: &Limits, is_first: bool) -> ReadPass {
+    let mut pass = ReadPass { results: Vec::with_capacity(partitions.len()), bytes: 0, urgent: false, is_early: false, exhausted: Vec::new() };
     for (wanted, partition) in context.wanted.iter().zip(partitions) {
         let wake_ups = wake_ups(std::slice::from_ref(partition), limits.follower.is_some());
         if let (Ok(partition), Some((rack, listener))) = (partition, &limits.place)
@@ -386,7 +386,7 @@ pub fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limit
 
 /// Returns what to read of a partition if the response already has `bytes` of records.
 #[inline(always)]
-pub fn params_of(wanted: &WantedPartition, limits: &Limits, bytes: usize) -> FetchParams {
+pub fn params_of(wanted: &PartitionFetch, limits: &Limits, bytes: usize) -> FetchParams {
     FetchParams {
         fetch_offset: wanted.fetch_offset,
         current_leader_epoch: wanted.current_leader_epoch,
@@ -478,7 +478,7 @@ pub fn count(broker: &Broker, image: &MetadataImage, results: &[(TopicKey, Parti
 }
 
 /// Counts the bytes sent to a follower.
-pub fn count_copied(broker: &Broker, follower: i32, results: &[(TopicKey, PartitionData)]) {
+pub fn count_replicated(broker: &Broker, follower: i32, results: &[(TopicKey, PartitionData)]) {
     for (topic, data) in results {
         let bytes = data.records.as_ref().map_or(0, Records::len);
         if bytes > 0 {

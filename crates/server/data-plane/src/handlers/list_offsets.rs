@@ -26,7 +26,7 @@ use ottla_log::storage::log::{
 use ottla_replication::leader_session::DEBUGGING_REPLICA;
 use ottla_replication::partition::Partition;
 use ottla_server_common::request_context::RequestContext;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -40,9 +40,9 @@ use crate::remote_reads::RemoteReads;
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
 
-type Found = Result<Option<TimestampAndOffset>, ErrorCode>;
+type OffsetResult = Result<Option<TimestampAndOffset>, ErrorCode>;
 
-enum Listed {
+enum OffsetLookup {
     Now(Option<TimestampAndOffset>),
     /// The offset may be in remote storage, which needs an asynchronous search.
     Later(Search),
@@ -58,7 +58,7 @@ struct Search {
 
 impl Search {
     /// Returns what the client may see of the result.
-    fn visible(&self, found: Option<TimestampAndOffset>) -> Found {
+    fn visible(&self, found: Option<TimestampAndOffset>) -> OffsetResult {
         match found.filter(|found| found.offset < self.last_fetchable) {
             None if self.is_behind => Err(ErrorCode::OffsetNotAvailable),
             found => Ok(found),
@@ -85,8 +85,8 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
                 Err(ErrorCode::UnsupportedVersion)
             } else {
                 list(broker, &topic.name, partition, request.replica_id, request.isolation_level).map(|listed| match listed {
-                    Listed::Now(found) => found,
-                    Listed::Later(search) => {
+                    OffsetLookup::Now(found) => found,
+                    OffsetLookup::Later(search) => {
                         searches.push((topics.len(), response.partitions.len(), search));
                         None
                     }
@@ -119,14 +119,14 @@ async fn search_both_tiers(
         let found = reads.offset_for_timestamp(&search.partition, search.timestamp, begun + limit).await;
         (topic_at, at, found.and_then(|found| search.visible(found)))
     };
-    for (topic_at, at, found) in side_by_side(searches, run).await {
+    for (topic_at, at, found) in run_concurrently(searches, run).await {
         let result = &mut topics[topic_at].partitions[at];
         *result = result_of(result.partition_index, found, ctx.api_version);
     }
     ctx.waited.add(begun.elapsed());
 }
 
-fn result_of(partition_index: i32, found: Found, version: i16) -> ListOffsetsPartitionResponse {
+fn result_of(partition_index: i32, found: OffsetResult, version: i16) -> ListOffsetsPartitionResponse {
     let mut result = ListOffsetsPartitionResponse { partition_index, ..Default::default() };
     match found {
         Ok(Some(found)) => {
@@ -147,7 +147,7 @@ fn denied_topic(topic: ListOffsetsTopic) -> ListOffsetsTopicResponse {
     ListOffsetsTopicResponse { name: topic.name, partitions, ..Default::default() }
 }
 
-fn list(broker: &Broker, topic: &str, wanted: &ListOffsetsPartition, replica_id: i32, isolation_level: i8) -> Result<Listed, ErrorCode> {
+fn list(broker: &Broker, topic: &str, wanted: &ListOffsetsPartition, replica_id: i32, isolation_level: i8) -> Result<OffsetLookup, ErrorCode> {
     let partition = broker.replicas.partition(topic, wanted.partition_index)?;
     partition.check_disk()?;
     let log = match replica_id {
@@ -162,12 +162,12 @@ fn list(broker: &Broker, topic: &str, wanted: &ListOffsetsPartition, replica_id:
     let is_behind = replica_id == CONSUMER && !partition.knows_committed_offsets();
     let search = Search { partition, timestamp: wanted.timestamp, last_fetchable, is_behind };
     let on_disk = || log.offset_for_timestamp(wanted.timestamp).map_err(|error| search.partition.read_error_code(&error));
-    Ok(Listed::Now(match wanted.timestamp {
+    Ok(OffsetLookup::Now(match wanted.timestamp {
         LATEST_TIMESTAMP if is_behind => return Err(ErrorCode::OffsetNotAvailable),
         LATEST_TIMESTAMP => {
             Some(TimestampAndOffset { timestamp: -1, offset: last_fetchable, leader_epoch: search.partition.leader_epoch() })
         }
-        0.. | MAX_TIMESTAMP if broker.remote_reads.is_some() && log.is_tiered() => return Ok(Listed::Later(search)),
+        0.. | MAX_TIMESTAMP if broker.remote_reads.is_some() && log.is_tiered() => return Ok(OffsetLookup::Later(search)),
         0.. | MAX_TIMESTAMP => search.visible(on_disk()?)?,
         _ => on_disk()?,
     }))
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn special_timestamps_have_their_first_versions() {
+    fn special_timestamps_require_a_minimum_version() {
         for (timestamp, first) in [(-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, 11), (0, 1)] {
             assert!(is_supported(timestamp, first) && (first == 1 || !is_supported(timestamp, first - 1)), "{timestamp}");
         }

@@ -56,9 +56,9 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         Some(requested) if requested.iter().any(|topic| !topic.topic_id.is_zero()) => {
             let ids: BTreeSet<Uuid> = requested.iter().map(|topic| topic.topic_id).filter(|id| !id.is_zero()).collect_set();
             topics.extend(ids.into_iter().map(|id| match image.topics.topic_by_id(id) {
-                Some(topic) if !access.may(Describe, Resource::topic(&topic.name)) => refusal(DENIED, None, id),
+                Some(topic) if !access.may(Describe, Resource::topic(&topic.name)) => topic_error(DENIED, None, id),
                 Some(topic) => describe(&image, topic, ctx),
-                None => refusal(ErrorCode::UnknownTopicId, None, id),
+                None => topic_error(ErrorCode::UnknownTopicId, None, id),
             }));
         }
         Some(requested) => {
@@ -73,10 +73,10 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             }
             topics.extend(names.into_iter().map(|name| match image.topics.topic(name) {
                 Some(topic) => describe(&image, topic, ctx),
-                None => refusal(refusals.get(name).copied().unwrap_or_else(|| why_missing(name)), Some(name), Uuid::ZERO),
+                None => topic_error(refusals.get(name).copied().unwrap_or_else(|| why_missing(name)), Some(name), Uuid::ZERO),
             }));
             topics.extend(
-                hidden.into_iter().map(|name| MetadataResponseTopic { is_internal: false, ..refusal(DENIED, Some(name), Uuid::ZERO) }),
+                hidden.into_iter().map(|name| MetadataResponseTopic { is_internal: false, ..topic_error(DENIED, Some(name), Uuid::ZERO) }),
             );
         }
     }
@@ -167,7 +167,7 @@ fn describe_partition(
     }
 }
 
-fn refusal(error: ErrorCode, name: Option<&str>, topic_id: Uuid) -> MetadataResponseTopic {
+fn topic_error(error: ErrorCode, name: Option<&str>, topic_id: Uuid) -> MetadataResponseTopic {
     MetadataResponseTopic {
         error_code: error.code(),
         name: name.map(str::to_owned),

@@ -47,14 +47,14 @@ use crate::context::Broker;
 use crate::coordinators::transaction_verification::{self, TransactionSupport, Verified};
 use crate::leader_endpoints;
 use crate::reply::Answer;
-use crate::schema_validation::topic::{Produced, Rejection, TRY_AGAIN};
+use crate::schema_validation::topic::{ProducedBatch, Rejection, TRY_AGAIN};
 
 /// The client id that may write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
 /// Why the records of one partition were rejected.
 #[derive(Debug)]
-struct Refusal {
+struct ProduceError {
     code: ErrorCode,
     /// Set only if Kafka sends more than the text of the error code.
     message: Option<String>,
@@ -67,37 +67,37 @@ struct Refusal {
     is_silent: bool,
 }
 
-impl From<ErrorCode> for Refusal {
-    fn from(code: ErrorCode) -> Refusal {
-        Refusal { code, message: None, record_errors: Vec::new(), log_start_offset: -1, cause: None, is_silent: false }
+impl From<ErrorCode> for ProduceError {
+    fn from(code: ErrorCode) -> ProduceError {
+        ProduceError { code, message: None, record_errors: Vec::new(), log_start_offset: -1, cause: None, is_silent: false }
     }
 }
 
-impl From<PartitionAppendError> for Refusal {
-    fn from(error: PartitionAppendError) -> Refusal {
+impl From<PartitionAppendError> for ProduceError {
+    fn from(error: PartitionAppendError) -> ProduceError {
         let code = error.error_code();
         let cause = matches!(error, PartitionAppendError::Log(_)).then(|| error.to_string());
         match error {
             PartitionAppendError::Log(
                 AppendError::InvalidRecord { message, record_errors } | AppendError::InvalidTimestamp { message, record_errors },
                 // Kafka sends the message only together with per-record errors.
-            ) => Refusal { message: (!record_errors.is_empty()).then_some(message), record_errors, cause, ..code.into() },
-            _ => Refusal { cause, ..code.into() },
+            ) => ProduceError { message: (!record_errors.is_empty()).then_some(message), record_errors, cause, ..code.into() },
+            _ => ProduceError { cause, ..code.into() },
         }
     }
 }
 
-impl Refusal {
-    fn of_append(partition: &Partition, error: PartitionAppendError) -> Refusal {
-        let log_start_offset = if tells_log_start(&error) { partition.log().map_or(-1, |log| log.log_start_offset()) } else { -1 };
-        Refusal { log_start_offset, ..error.into() }
+impl ProduceError {
+    fn of_append(partition: &Partition, error: PartitionAppendError) -> ProduceError {
+        let log_start_offset = if reports_log_start(&error) { partition.log().map_or(-1, |log| log.log_start_offset()) } else { -1 };
+        ProduceError { log_start_offset, ..error.into() }
     }
 
-    fn of_schemas(partition: &Partition, rejection: Rejection) -> Refusal {
+    fn of_schemas(partition: &Partition, rejection: Rejection) -> ProduceError {
         match rejection {
-            Rejection::Records(error) => Refusal::of_append(partition, PartitionAppendError::Log(error)),
+            Rejection::Records(error) => ProduceError::of_append(partition, PartitionAppendError::Log(error)),
             // Schema validation logs why it asks for a retry.
-            Rejection::Batch(code, message) => Refusal { message, is_silent: code == TRY_AGAIN, ..code.into() },
+            Rejection::Batch(code, message) => ProduceError { message, is_silent: code == TRY_AGAIN, ..code.into() },
         }
     }
 
@@ -111,7 +111,7 @@ impl Refusal {
 }
 
 /// A partition that awaits replication or fsync up to `last_offset`, and its response index.
-struct Pending {
+struct PendingAck {
     partition: Arc<Partition>,
     topic_at: usize,
     partition_at: usize,
@@ -128,13 +128,13 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             for topic in &request.topic_data {
                 let name = image.topics.topic_by_id(topic.topic_id).map_or(topic.name.as_str(), |found| found.name.as_str());
                 if let Some(data) = topic.partition_data.first() {
-                    Refusal::from(error).log(broker, ctx, name, data.index);
+                    ProduceError::from(error).log(broker, ctx, name, data.index);
                 }
             }
-            return refuse_all(request, error);
+            return reject_all(request, error);
         }
     };
-    let shared = Shared { broker, ctx, image: &image, acks, transaction };
+    let shared = ProduceContext { broker, ctx, image: &image, acks, transaction };
     let mut pending = Vec::new();
     let mut responses: Vec<TopicProduceResponse> = Vec::with_capacity(request.topic_data.len());
     for topic in request.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
@@ -151,7 +151,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         wait_for_partitions(&mut responses, pending, acks, request.timeout_ms).await;
         ctx.waited.add(started.elapsed());
     }
-    let node_endpoints = name_leaders(broker, ctx, &mut responses);
+    let node_endpoints = add_current_leaders(broker, ctx, &mut responses);
     Answer::Response(ProduceResponse { responses, node_endpoints, ..Default::default() })
 }
 
@@ -171,7 +171,7 @@ fn without_response(responses: &[TopicProduceResponse]) -> Answer<ProduceRespons
 }
 
 /// Refuses every partition of a request with the same error.
-fn refuse_all(request: ProduceRequest, error: ErrorCode) -> Answer<ProduceResponse> {
+fn reject_all(request: ProduceRequest, error: ErrorCode) -> Answer<ProduceResponse> {
     let topics = request.topic_data.into_iter();
     let responses: Vec<TopicProduceResponse> = topics
         .map(|topic| TopicProduceResponse {
@@ -238,7 +238,7 @@ impl Transaction {
     }
 
     /// Returns the transaction state for an append to a partition, or why the append is rejected.
-    fn of_partition(&self, topic: &str, partition: i32) -> Result<AppendTransaction, Refusal> {
+    fn of_partition(&self, topic: &str, partition: i32) -> Result<AppendTransaction, ProduceError> {
         if self.support.is_none() {
             return Ok(AppendTransaction::default());
         }
@@ -247,12 +247,12 @@ impl Transaction {
             let unverified = |code: ErrorCode| {
                 let message =
                     format!("Unable to verify the partition has been added to the transaction. Underlying error: {}", error.name());
-                Refusal { message: Some(message), is_silent: true, ..code.into() }
+                ProduceError { message: Some(message), is_silent: true, ..code.into() }
             };
             match error {
                 ErrorCode::InvalidTxnState => {
                     let message = Some("Partition was not added to the transaction".to_owned());
-                    Refusal { message, ..error.into() }
+                    ProduceError { message, ..error.into() }
                 }
                 // Older clients do not retry after these errors. After NOT_ENOUGH_REPLICAS they do,
                 // without fetching the metadata first.
@@ -277,7 +277,7 @@ fn authorized_transactional_id<'a>(access: Access<'_>, request: &'a ProduceReque
 }
 
 /// The request state shared by the appends to all its partitions.
-struct Shared<'a> {
+struct ProduceContext<'a> {
     broker: &'a Broker,
     ctx: &'a RequestContext,
     image: &'a MetadataImage,
@@ -285,8 +285,8 @@ struct Shared<'a> {
     transaction: Transaction,
 }
 
-async fn append_topic(shared: &Shared<'_>, topic: TopicProduceData, topic_at: usize, pending: &mut Vec<Pending>) -> TopicProduceResponse {
-    let &Shared { broker, ctx, image, .. } = shared;
+async fn append_topic(shared: &ProduceContext<'_>, topic: TopicProduceData, topic_at: usize, pending: &mut Vec<PendingAck>) -> TopicProduceResponse {
+    let &ProduceContext { broker, ctx, image, .. } = shared;
     let mut response =
         TopicProduceResponse { name: topic.name, topic_id: topic.topic_id, partition_responses: Vec::new(), ..Default::default() };
     let by_id = ctx.api_version >= 13;
@@ -327,7 +327,7 @@ async fn append_topic(shared: &Shared<'_>, topic: TopicProduceData, topic_at: us
         }
         response.partition_responses.push(match appended {
             Ok(Appended { response: appended, wait_for, .. }) => {
-                pending.extend(wait_for.map(|(partition, leader_epoch, last_offset)| Pending {
+                pending.extend(wait_for.map(|(partition, leader_epoch, last_offset)| PendingAck {
                     partition,
                     topic_at,
                     partition_at,
@@ -351,12 +351,12 @@ struct Appended {
 }
 
 async fn append_partition(
-    shared: &Shared<'_>,
+    shared: &ProduceContext<'_>,
     topic: &str,
     topic_id: Option<Uuid>,
     data: PartitionProduceData,
-) -> Result<Appended, Refusal> {
-    let &Shared { broker, ctx, acks, .. } = shared;
+) -> Result<Appended, ProduceError> {
+    let &ProduceContext { broker, ctx, acks, .. } = shared;
     let partition = broker.replicas.partition(topic, data.index)?;
     if topic_id.is_some_and(|id| id != partition.topic_id()) {
         return Err(ErrorCode::UnknownTopicId.into());
@@ -383,21 +383,21 @@ async fn append_partition(
     let transaction = shared.transaction.of_partition(topic, data.index)?;
     let mut known = None;
     if let Some(validated) = broker.schema_validation.of(topic) {
-        let (client, waited, patience) = (&ctx.client_address, &ctx.waited, &ctx.connection.leader_patience);
-        let produced = Produced { client, waited, patience, queue: &broker.append_queue, partition: &partition, batch: &batch };
+        let (client, waited, leader_wait) = (&ctx.client_address, &ctx.waited, &ctx.connection.leader_wait_budget);
+        let produced = ProducedBatch { client, waited, leader_wait, queue: &broker.append_queue, partition: &partition, batch: &batch };
         let checked = Box::pin(validated.check(produced)).await;
-        known = Some(checked.map_err(|rejection| Refusal::of_schemas(&partition, rejection))?);
+        known = Some(checked.map_err(|rejection| ProduceError::of_schemas(&partition, rejection))?);
     }
     let append = LeaderAppend { origin: AppendOrigin::Client, transaction };
     let append = |content| {
         let info =
-            partition.append_inspected(batch.bytes(), content, append, acks).map_err(|error| Refusal::of_append(&partition, error))?;
+            partition.append_inspected(batch.bytes(), content, append, acks).map_err(|error| ProduceError::of_append(&partition, error))?;
         let is_done = is_acknowledged(&partition, acks, info.last_offset, info.last_leader_epoch)?;
-        Ok::<_, Refusal>((info, is_done))
+        Ok::<_, ProduceError>((info, is_done))
     };
     let mut appended = broker.append_queue.run_inspected(&partition, &batch, known.as_ref(), &append).await;
     if appended.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotLeaderOrFollower)
-        && partition.comes_to_lead(&ctx.connection.leader_patience).await
+        && partition.await_leadership(&ctx.connection.leader_wait_budget).await
     {
         appended = broker.append_queue.run_inspected(&partition, &batch, known.as_ref(), &append).await;
     }
@@ -425,7 +425,7 @@ fn is_acknowledged(partition: &Partition, acks: i16, last_offset: i64, leader_ep
 
 /// Returns whether the response to this error says where the log starts. It does not for errors
 /// that Kafka expects. Source: `ReplicaManager.appendToLocalLog`.
-fn tells_log_start(error: &PartitionAppendError) -> bool {
+fn reports_log_start(error: &PartitionAppendError) -> bool {
     use AppendError::{CorruptMessage, MessageTooLarge, RecordListTooLarge, Storage};
     match error {
         PartitionAppendError::Refused(code) => *code == ErrorCode::NotEnoughReplicas,
@@ -434,9 +434,9 @@ fn tells_log_start(error: &PartitionAppendError) -> bool {
 }
 
 /// Returns the one batch of magic 2 that a produce request may have for a partition.
-fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, Refusal> {
-    let invalid = |cause: &str| Err(Refusal { cause: Some(cause.to_owned()), ..ErrorCode::InvalidRecord.into() });
-    let corrupt = |message| Err(Refusal { message: Some(message), ..ErrorCode::CorruptMessage.into() });
+fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, ProduceError> {
+    let invalid = |cause: &str| Err(ProduceError { cause: Some(cause.to_owned()), ..ErrorCode::InvalidRecord.into() });
+    let corrupt = |message| Err(ProduceError { message: Some(message), ..ErrorCode::CorruptMessage.into() });
     let mut batches = Batches::new(records);
     let batch = match batches.next() {
         // Like Kafka, this broker treats an incomplete batch as if it were absent.
@@ -458,7 +458,7 @@ fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, Refusal> {
     Ok(batch)
 }
 
-fn refused(index: i32, refusal: Refusal) -> PartitionProduceResponse {
+fn refused(index: i32, refusal: ProduceError) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
         error_code: refusal.code.code(),
@@ -479,7 +479,7 @@ fn refused(index: i32, refusal: Refusal) -> PartitionProduceResponse {
 }
 
 /// Waits until every pending partition is acknowledged or has an error, or until the time is up.
-async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending: Vec<Pending>, acks: i16, timeout_ms: i32) {
+async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending: Vec<PendingAck>, acks: i16, timeout_ms: i32) {
     let waiter = Waiter::new();
     let _registrations: Vec<_> = pending.iter().map(|pending| pending.partition.register(&waiter)).collect();
     // The timeout is only for the replicas, as in Kafka.
@@ -487,7 +487,7 @@ async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending
     let deadline = tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     loop {
         pending.retain(|pending| {
-            let Pending { partition, last_offset, leader_epoch, .. } = pending;
+            let PendingAck { partition, last_offset, leader_epoch, .. } = pending;
             let outcome = if acks == -1 {
                 partition.is_replicated(*last_offset, *leader_epoch)
             } else {
@@ -511,7 +511,7 @@ async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending
 }
 
 /// Adds the current leader to wrong-leader errors, and returns those leaders' endpoints.
-fn name_leaders(broker: &Broker, ctx: &RequestContext, responses: &mut [TopicProduceResponse]) -> Vec<NodeEndpoint> {
+fn add_current_leaders(broker: &Broker, ctx: &RequestContext, responses: &mut [TopicProduceResponse]) -> Vec<NodeEndpoint> {
     if ctx.api_version < 10 {
         return Vec::new();
     }

@@ -89,8 +89,8 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     let mut fetched = if renews { Vec::new() } else { fetch(broker, ctx, &request, &key, &context, max_wait_ms).await };
     if ctx.account.is_some() {
         let bytes = fetched.iter().map(|it| it.records.len()).sum();
-        if broker.quotas.settle_fetch(ctx, bytes) > 0 {
-            give_back(broker, &key, &fetched);
+        if broker.quotas.charge_fetch(ctx, bytes) > 0 {
+            release_acquired(broker, &key, &fetched);
             fetched.clear();
         }
     }
@@ -110,7 +110,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
 }
 
 /// Releases the records that a throttled request has acquired but does not receive.
-fn give_back(broker: &Broker, key: &SessionKey, fetched: &[FetchedPartition]) {
+fn release_acquired(broker: &Broker, key: &SessionKey, fetched: &[FetchedPartition]) {
     for it in fetched.iter().filter(|it| !it.acquired.is_empty()) {
         let batches: Vec<AcknowledgementBatch> = it
             .acquired

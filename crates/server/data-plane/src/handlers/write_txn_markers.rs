@@ -31,7 +31,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     let markers: Vec<(TransactionMarker, Vec<TopicPartition>)> = request.markers.into_iter().map(marker).collect();
     let producer_ids: Vec<i64> = markers.iter().map(|(marker, _)| marker.producer_id).collect();
     let mut response = WriteTxnMarkersResponse::default();
-    for (producer_id, results) in producer_ids.into_iter().zip(broker.transactions.markers().write_here(markers).await) {
+    for (producer_id, results) in producer_ids.into_iter().zip(broker.transactions.markers().write_local(markers).await) {
         let at = response.markers.iter().position(|known| known.producer_id == producer_id).unwrap_or_else(|| {
             response.markers.push(WritableTxnMarkerResult { producer_id, ..Default::default() });
             response.markers.len() - 1

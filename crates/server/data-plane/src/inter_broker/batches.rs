@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn calls_that_come_during_a_request_share_the_next() {
+    async fn calls_queued_during_a_request_are_batched_into_the_next() {
         let (seen, mut requests) = mpsc::unbounded_channel();
         let turns = Arc::new(Semaphore::new(0));
         let gate = Arc::clone(&turns);

@@ -84,7 +84,7 @@ mod tests {
     use ottla_wire::protocol::messages::{PartitionChangeRecord, PartitionRecord, TopicRecord};
 
     #[test]
-    fn elections_count_from_the_second_leader_on() {
+    fn the_initial_leader_does_not_count_as_an_election() {
         let elections = Elections::new(2);
         let mut image = Arc::new(MetadataImage::default());
         let mut publish = |records: Vec<MetadataRecord>| {

@@ -39,7 +39,7 @@ pub use elections::Elections;
 use ottla_client::TopicPartition;
 use ottla_client::internal::lag::Position;
 
-use recent::Recent;
+use recent::ScrapeHistory;
 pub(crate) use requests::RequestMetrics;
 pub(crate) use topics::TopicMetrics;
 
@@ -48,7 +48,7 @@ pub struct Metrics {
     pub requests: RequestMetrics,
     pub topics: TopicMetrics,
     pub elections: Arc<Elections>,
-    pub recent: Mutex<Recent>,
+    pub recent: Mutex<ScrapeHistory>,
     pub next_records: tokio::sync::Mutex<NextRecordCache>,
     connections: Mutex<BTreeMap<Arc<str>, Arc<ListenerMetrics>>>,
 }

@@ -45,11 +45,11 @@ impl Readings {
 
 /// The readings of earlier scrapes, oldest first.
 #[derive(Debug, Default)]
-pub struct Recent {
+pub struct ScrapeHistory {
     earlier: VecDeque<Arc<Readings>>,
 }
 
-impl Recent {
+impl ScrapeHistory {
     /// Returns the readings with which `now` must be compared: the newest ones that are at least as
     /// old as the window, or else those of the start, when every value was 0.
     pub fn compare(&mut self, now: &Arc<Readings>) -> Arc<Readings> {
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn scrapes_are_compared_with_what_was_five_minutes_ago() {
-        let mut recent = Recent::default();
+        let mut recent = ScrapeHistory::default();
         let mut scrape = |seconds: u64| {
             let now = Arc::new(Readings { at_ms: seconds * 1000, ..Readings::default() });
             recent.compare(&now).at_ms / 1000

@@ -65,9 +65,9 @@ pub struct ApiReading {
 
 /// Counts a request as waiting until it is dropped.
 #[derive(Debug)]
-pub struct Waiting<'a>(&'a AtomicI64);
+pub struct WaitGuard<'a>(&'a AtomicI64);
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -114,10 +114,10 @@ impl RequestMetrics {
     }
 
     /// Counts a request as waiting until the returned value is dropped.
-    pub fn waits(&self, key: Api) -> Option<Waiting<'_>> {
+    pub fn waits(&self, key: Api) -> Option<WaitGuard<'_>> {
         let waiting = &self.of(key)?.waiting;
         waiting.fetch_add(1, Ordering::Relaxed);
-        Some(Waiting(waiting))
+        Some(WaitGuard(waiting))
     }
 
     /// Returns the number of requests of an API that are waiting.
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_api_that_nobody_asked_for_is_not_shown_unless_dashboards_do() {
+    fn unused_apis_are_omitted_except_produce_and_fetch() {
         let metrics = RequestMetrics::default();
         metrics.handled((Api::Fetch, true), 18, 100, Duration::from_millis(510), Duration::from_millis(500));
         metrics.answered(Api::Fetch, |visit| [ErrorCode::None, ErrorCode::OffsetOutOfRange].iter().for_each(|error| visit(error.code())));

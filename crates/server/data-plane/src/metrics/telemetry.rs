@@ -61,12 +61,12 @@ struct Subscription {
 
 /// The properties of a client that patterns can match.
 #[derive(Debug, Clone)]
-struct ClientFacts {
+struct ClientAttributes {
     values: BTreeMap<&'static str, String>,
 }
 
-impl ClientFacts {
-    fn of(id: Uuid, ctx: &RequestContext) -> ClientFacts {
+impl ClientAttributes {
+    fn of(id: Uuid, ctx: &RequestContext) -> ClientAttributes {
         let (name, version) = ctx.connection.software();
         let address = ctx.client_address.ip().to_canonical();
         let mut values = BTreeMap::from([
@@ -77,7 +77,7 @@ impl ClientFacts {
             ("client_source_port", ctx.client_address.port().to_string()),
         ]);
         values.extend(ctx.client_id.clone().map(|client_id| ("client_id", client_id)));
-        ClientFacts { values }
+        ClientAttributes { values }
     }
 }
 
@@ -102,7 +102,7 @@ impl Subscription {
         }
     }
 
-    fn matches(&self, client: &ClientFacts) -> bool {
+    fn matches(&self, client: &ClientAttributes) -> bool {
         self.patterns.iter().all(|(param, pattern)| {
             let value = client.values.get(param.as_str());
             value.is_some_and(|value| pattern.as_ref().is_some_and(|pattern| pattern.matches(value) == Ok(true)))
@@ -113,7 +113,7 @@ impl Subscription {
 /// A client that has asked for its subscriptions.
 #[derive(Debug)]
 struct Instance {
-    facts: ClientFacts,
+    facts: ClientAttributes,
     subscription_id: i32,
     /// The version of the subscriptions from which this was computed.
     version: u64,
@@ -127,7 +127,7 @@ struct Instance {
 }
 
 impl Instance {
-    fn new(id: Uuid, facts: ClientFacts, version: u64, subscriptions: &[Subscription]) -> Instance {
+    fn new(id: Uuid, facts: ClientAttributes, version: u64, subscriptions: &[Subscription]) -> Instance {
         let mut interval_ms = DEFAULT_INTERVAL_MS;
         let mut metrics = BTreeSet::new();
         for subscription in subscriptions.iter().filter(|subscription| subscription.matches(&facts)) {
@@ -314,7 +314,7 @@ impl State {
         let facts = match known {
             Some(instance) if instance.version >= self.version => None,
             Some(instance) => Some(instance.facts.clone()),
-            None => Some(ClientFacts::of(id, ctx)),
+            None => Some(ClientAttributes::of(id, ctx)),
         };
         if let Some(facts) = facts {
             if self.instances.len() >= MAX_INSTANCES && !self.instances.contains_key(&id) {
@@ -323,7 +323,7 @@ impl State {
             self.instances.insert(id, Instance::new(id, facts, self.version, &self.subscriptions));
         }
         let version = self.version;
-        let instance = self.instances.entry(id).or_insert_with(|| Instance::new(id, ClientFacts::of(id, ctx), version, &[]));
+        let instance = self.instances.entry(id).or_insert_with(|| Instance::new(id, ClientAttributes::of(id, ctx), version, &[]));
         instance.expires_ms = now_ms + MIN_EXPIRY_MS.max(i64::from(instance.interval_ms) * 3);
         instance
     }
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_asked_for_what_the_subscriptions_that_match_it_name() {
+    fn a_client_gets_the_metrics_of_all_matching_subscriptions() {
         let mut node = Node::new();
         node.set("java", &[("metrics", "org.apache.kafka.producer., org.apache.kafka.consumer."), ("interval.ms", "5000")]);
         node.set("java", &[("match", "client_software_name=apache-kafka-.*,client_id=app-[0-9]+")]);
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn pushes_come_at_the_interval_and_for_the_subscription_that_is_known() {
+    fn pushes_must_respect_the_interval_and_subscription_id() {
         let mut node = Node::new();
         node.set("all", &[("metrics", "*"), ("interval.ms", "1000")]);
         let ctx = context("c");

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deleted_topic_is_forgotten_but_for_the_sum() {
+    fn a_deleted_topic_counts_only_in_the_total() {
         let metrics = TopicMetrics::default();
         add(&metrics.of("kept").messages_in, 3);
         add(&metrics.of("gone").messages_in, 4);

@@ -30,12 +30,12 @@ use crate::dispatch::{self, DispatchError, Handled};
 use crate::reply::Reply;
 
 /// Clears the broker's per-connection state on drop, even if the task is aborted or panics.
-struct Ended {
+struct CleanupGuard {
     role: Role,
     peer: Peer,
 }
 
-impl Drop for Ended {
+impl Drop for CleanupGuard {
     fn drop(&mut self) {
         match &self.role {
             Role::Broker(broker) => {
@@ -56,7 +56,7 @@ impl Drop for Ended {
 pub fn serve(role: Role, stream: TcpStream, peer: Peer, held: impl Send + 'static) -> impl Future<Output = ()> + Send {
     let mut socket = Socket::new(Transport::Plain(stream), role.node());
     let mut shutdown = role.shutdown_signal();
-    let ended = Ended { role, peer };
+    let ended = CleanupGuard { role, peer };
     async move {
         tokio::select! {
             biased;
@@ -80,10 +80,10 @@ pub(crate) async fn serve_secured(role: Role, gate: Arc<Gate>, stream: TcpStream
             Ok((mut socket, mut session)) => {
                 debug!(address = %peer.address, principal = ?peer.principal.name, "authenticated");
                 socket.handle = handle;
-                let ended = Ended { role, peer };
+                let ended = CleanupGuard { role, peer };
                 serve_requests(&ended.role, &mut socket, &ended.peer, session.as_deref_mut()).await;
             }
-            Err(failure) => turn_away(role.node(), &peer, failure),
+            Err(failure) => reject_connection(role.node(), &peer, failure),
         }
     };
     tokio::select! {
@@ -102,13 +102,13 @@ async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut sessi
             Ok(None) => return,
             Err(ReadError::Idle(_)) => return debug!(%address, "closing an idle connection"),
             Err(ReadError::Io(error)) => return debug!(%address, "reading a request failed: {error}"),
-            Err(error) => return complain(node, address, &error),
+            Err(error) => return warn_invalid_data(node, address, &error),
         };
         if let Some(session) = &mut session {
             frame = match session.admit(role, socket, peer, frame).await {
                 Ok(Some(frame)) => frame,
                 Ok(None) => continue,
-                Err(failure) => return turn_away(node, peer, failure),
+                Err(failure) => return reject_connection(node, peer, failure),
             };
         }
         let arrived = Instant::now();
@@ -142,7 +142,7 @@ async fn respond(
     outcome: Result<Handled, DispatchError>,
 ) -> Option<u32> {
     let address = &peer.address;
-    let Handled { reply, throttle_ms } = outcome.map_err(|error| complain(node, address, &error)).ok()?;
+    let Handled { reply, throttle_ms } = outcome.map_err(|error| warn_invalid_data(node, address, &error)).ok()?;
     match reply {
         Reply::Frame(frame) => {
             socket.note_client(node, peer.connection.fetches_as_follower(), api_key);
@@ -167,16 +167,16 @@ async fn respond(
     Some(throttle_ms)
 }
 
-fn turn_away(node: &Node, peer: &Peer, failure: Failure) {
+fn reject_connection(node: &Node, peer: &Peer, failure: Failure) {
     match failure {
-        Failure::Left => debug!(address = %peer.address, "the client disconnected before authenticating"),
-        Failure::Refused { reason, .. } => complain(node, &peer.address, &format_args!("listener {}: {reason}", peer.listener_name)),
+        Failure::Disconnected => debug!(address = %peer.address, "the client disconnected before authenticating"),
+        Failure::Refused { reason, .. } => warn_invalid_data(node, &peer.address, &format_args!("listener {}: {reason}", peer.listener_name)),
     }
 }
 
 /// Logs a rate-limited warning that a client sent invalid data.
-fn complain(node: &Node, address: &SocketAddr, error: &dyn std::fmt::Display) {
-    match node.complaints.admit(node.clock.monotonic_ms()) {
+fn warn_invalid_data(node: &Node, address: &SocketAddr, error: &dyn std::fmt::Display) {
+    match node.warning_limiter.admit(node.clock.monotonic_ms()) {
         Some(0) => warn!("closing the connection from {address}: {error}"),
         Some(silenced) => warn!("closing the connection from {address}: {error} ({silenced} more were closed since the last warnings)"),
         None => debug!("closing the connection from {address}: {error}"),

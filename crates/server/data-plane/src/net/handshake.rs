@@ -43,9 +43,9 @@ async fn encrypt(gate: &Gate, stream: TcpStream, peer: &mut Peer, deadline: Inst
     let Some(tls) = &gate.tls else { return Ok(Transport::Plain(stream)) };
     let mut first = [0];
     // A health check connects and says nothing, which is not worth a warning.
-    let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else { return Err(Failure::Left) };
+    let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else { return Err(Failure::Disconnected) };
     let time_left = deadline.saturating_duration_since(Instant::now());
-    gate.wait_for_turn().await;
+    gate.yield_before_handshake().await;
     let accepted = timeout(gate.step_limit, Box::pin(TlsStream::accept_within(stream, tls, time_left))).await;
     let late = |limit| Failure::refused(format!("the client has not finished its TLS handshake within {limit:?}"));
     let stream = match accepted.map_err(|_| late(gate.step_limit))? {

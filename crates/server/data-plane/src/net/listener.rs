@@ -30,10 +30,10 @@ use crate::quota::connections::{Admission, ConnectionLimits, Connections};
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// How often a full listener rechecks its connection limit, which is a dynamic config.
-const ROOM_INTERVAL: Duration = Duration::from_secs(1);
+const LIMIT_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Counts the connections of all listeners and applies the limits.
-pub struct Admissions {
+pub struct ConnectionLimiter {
     quotas: Arc<Quotas>,
     configs: Arc<DynamicConfig>,
     /// The configs from which the limits were taken.
@@ -42,9 +42,9 @@ pub struct Admissions {
     open: OpenConnections,
 }
 
-impl Admissions {
-    pub fn new(quotas: Arc<Quotas>, configs: Arc<DynamicConfig>) -> Arc<Admissions> {
-        Arc::new(Admissions { quotas, configs, known: Mutex::default(), left: Notify::new(), open: OpenConnections::default() })
+impl ConnectionLimiter {
+    pub fn new(quotas: Arc<Quotas>, configs: Arc<DynamicConfig>) -> Arc<ConnectionLimiter> {
+        Arc::new(ConnectionLimiter { quotas, configs, known: Mutex::default(), left: Notify::new(), open: OpenConnections::default() })
     }
 
     fn connections(&self) -> MutexGuard<'_, Connections> {
@@ -65,15 +65,15 @@ impl Admissions {
             if self.connections().has_room(listener) {
                 return;
             }
-            let _ = tokio::time::timeout(ROOM_INTERVAL, left).await;
+            let _ = tokio::time::timeout(LIMIT_RECHECK_INTERVAL, left).await;
         }
     }
 }
 
 /// Closes connections above `max.connections`, which may be lowered, until the node shuts down.
-pub async fn close_excess(node: Arc<Node>, admissions: Arc<Admissions>) {
+pub async fn close_excess(node: Arc<Node>, admissions: Arc<ConnectionLimiter>) {
     let mut shutdown = node.quorum_ended.subscribe();
-    while tokio::time::timeout(ROOM_INTERVAL, stopped(&mut shutdown)).await.is_err() {
+    while tokio::time::timeout(LIMIT_RECHECK_INTERVAL, stopped(&mut shutdown)).await.is_err() {
         let (excess, protected) = admissions.connections().excess();
         if excess > 0 {
             admissions.open.close_least_recently_used(excess, |listener| protected.as_deref() != Some(listener));
@@ -82,13 +82,13 @@ pub async fn close_excess(node: Arc<Node>, admissions: Arc<Admissions>) {
 }
 
 /// Counts one connection towards the limits until it is dropped.
-struct Place {
-    admissions: Arc<Admissions>,
+struct ConnectionSlot {
+    admissions: Arc<ConnectionLimiter>,
     listener: Arc<str>,
     ip: IpAddr,
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.admissions.connections().left(&self.listener, self.ip);
         self.admissions.left.notify_waiters();
@@ -98,11 +98,11 @@ impl Drop for Place {
 /// Accepts the connections of one listener and serves them with `role`, until the node shuts down.
 /// The task ends when the last connection has closed.
 // An `async fn` would compile the connections in the caller's crate, which is optimized for size.
-pub fn accept(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<Gate>>, admissions: Arc<Admissions>) -> Task<()> {
+pub fn accept(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<Gate>>, admissions: Arc<ConnectionLimiter>) -> Task<()> {
     boxed(accept_loop(role, listener, name, gate, admissions))
 }
 
-async fn accept_loop(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<Gate>>, admissions: Arc<Admissions>) {
+async fn accept_loop(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<Gate>>, admissions: Arc<ConnectionLimiter>) {
     let (kind, node) = (role.listener_kind(), role.node());
     let principal = Arc::new(Principal::anonymous());
     let stranger = |address| Peer {
@@ -172,7 +172,7 @@ pub async fn stopped(shutdown: &mut watch::Receiver<bool>) {
 }
 
 /// Accepts the next connection once the limits allow it. On error, backs off and returns `None`.
-async fn next(listener: &TcpListener, name: &str, admissions: &Admissions) -> Option<(TcpStream, SocketAddr)> {
+async fn next(listener: &TcpListener, name: &str, admissions: &ConnectionLimiter) -> Option<(TcpStream, SocketAddr)> {
     admissions.room(name).await;
     match listener.accept().await {
         Ok((stream, address)) if ottla_log::storage::fs::is_reserved(&stream) => {
@@ -198,7 +198,7 @@ async fn next(listener: &TcpListener, name: &str, admissions: &Admissions) -> Op
 
 /// Counts a new connection, after the pause that the limit for the rate of connections may require.
 /// Returns the reason if the connection is refused.
-async fn admit(admissions: &Arc<Admissions>, name: &Arc<str>, ip: IpAddr) -> Result<Place, Admission> {
+async fn admit(admissions: &Arc<ConnectionLimiter>, name: &Arc<str>, ip: IpAddr) -> Result<ConnectionSlot, Admission> {
     let pause_ms = admissions.connections().arrived(name, admissions.quotas.now_ms());
     if pause_ms > 0 {
         tokio::time::sleep(Duration::from_millis(u64::from(pause_ms))).await;
@@ -206,7 +206,7 @@ async fn admit(admissions: &Arc<Admissions>, name: &Arc<str>, ip: IpAddr) -> Res
     loop {
         let admission = admissions.connections().admit(name, ip, admissions.quotas.now_ms());
         match admission {
-            Admission::Admitted => return Ok(Place { admissions: Arc::clone(admissions), listener: Arc::clone(name), ip }),
+            Admission::Admitted => return Ok(ConnectionSlot { admissions: Arc::clone(admissions), listener: Arc::clone(name), ip }),
             // Another listener took the last connection slot.
             Admission::Full => admissions.room(name).await,
             refusal => return Err(refusal),

@@ -40,7 +40,7 @@ const MECHANISM_CHARS: usize = 20;
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The client disconnected.
-    Left,
+    Disconnected,
     /// `reason` is logged, and `response` is sent to the client.
     Refused { reason: String, response: Option<Frame> },
 }
@@ -109,7 +109,7 @@ impl<'a> Login<'a> {
     pub(super) async fn first(mut self, deadline: Option<Instant>) -> Result<(sasl::Login, Option<Session>), Failure> {
         let gate = self.gate;
         let request = match deadline {
-            Some(deadline) => timeout_at(deadline, self.read()).await.unwrap_or(Err(Failure::Left)),
+            Some(deadline) => timeout_at(deadline, self.read()).await.unwrap_or(Err(Failure::Disconnected)),
             None => self.read().await,
         };
         let login = async {
@@ -131,7 +131,7 @@ impl<'a> Login<'a> {
     async fn conclude(&mut self, mut result: Result<LoggedIn, Failure>, accepted: Outcome, refused: Outcome) -> Result<LoggedIn, Failure> {
         match &mut result {
             Ok(_) => self.gate.count(accepted, self.mechanism),
-            Err(Failure::Left) => {}
+            Err(Failure::Disconnected) => {}
             Err(Failure::Refused { response, .. }) => {
                 self.gate.count(refused, self.mechanism);
                 sleep(self.gate.failure_delay).await;
@@ -169,7 +169,7 @@ impl<'a> Login<'a> {
             };
             let now_ms = node.clock.now_ms();
             let step = exchange.step(&message, &node.authentication.users(node.image()), now_ms);
-            match self.unless_changed(step) {
+            match self.require_same_identity(step) {
                 Step::Challenge(challenge) => self.write(framing.reply(challenge, 0)?).await?,
                 Step::Refused(refusal) => return Err(self.refuse(&framing, refusal)),
                 Step::Done { reply, login } => {
@@ -209,7 +209,7 @@ impl<'a> Login<'a> {
 
     /// Refuses a renewal that ends with another identity. A token of the same user is another
     /// identity, because it may not create further tokens.
-    fn unless_changed(&self, step: Step) -> Step {
+    fn require_same_identity(&self, step: Step) -> Step {
         let Step::Done { login, .. } = &step else { return step };
         let (old, new) = (&*self.peer.principal, &login.principal);
         if self.renews.is_none() || (old, self.peer.token_authenticated) == (new, login.token_authenticated) {
@@ -257,7 +257,7 @@ impl<'a> Login<'a> {
     async fn read(&mut self) -> Result<Bytes, Failure> {
         match self.socket.read_login_frame(self.gate.max_login_bytes).await {
             Ok(Some(frame)) => Ok(frame),
-            Ok(None) | Err(ReadError::Io(_) | ReadError::Idle(_)) => Err(Failure::Left),
+            Ok(None) | Err(ReadError::Io(_) | ReadError::Idle(_)) => Err(Failure::Disconnected),
             Err(ReadError::TooLarge { size, limit }) => {
                 Err(Failure::refused(format!("a request of {size} bytes is larger than sasl.server.max.receive.size={limit}")))
             }
@@ -266,7 +266,7 @@ impl<'a> Login<'a> {
     }
 
     async fn write(&mut self, response: Frame) -> Result<(), Failure> {
-        self.socket.write_frame(response).await.map_err(|_| Failure::Left)
+        self.socket.write_frame(response).await.map_err(|_| Failure::Disconnected)
     }
 }
 

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_connections_that_rested_longest_are_closed_first() {
+    async fn least_recently_used_connections_are_closed_first() {
         let open = OpenConnections::default();
         let (clients, brokers): (Arc<str>, Arc<str>) = ("CLIENTS".into(), "BROKERS".into());
         let began = Instant::now();

@@ -27,17 +27,17 @@ pub struct RequestMemory {
 
 /// The memory of one request. It is free again when this value is dropped.
 #[derive(Debug)]
-pub(crate) struct Reserved {
+pub(crate) struct Reservation {
     _permit: OwnedSemaphorePermit,
 }
 
 /// A request with the memory that was reserved for it.
-struct Counted {
+struct ReservedFrame {
     frame: Bytes,
-    _reserved: Reserved,
+    _reserved: Reservation,
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for ReservedFrame {
     fn as_ref(&self) -> &[u8] {
         &self.frame
     }
@@ -56,17 +56,17 @@ impl RequestMemory {
     }
 
     /// Waits to reserve `bytes`. A request above the limit reserves the whole pool.
-    pub(crate) async fn reserve(&self, bytes: usize) -> Option<Reserved> {
+    pub(crate) async fn reserve(&self, bytes: usize) -> Option<Reservation> {
         let pieces = u32::try_from(bytes.div_ceil(PIECE_BYTES)).unwrap_or(u32::MAX).min(self.pieces);
         // This fails only if the semaphore is closed, and it never is.
-        Arc::clone(&self.free).acquire_many_owned(pieces).await.ok().map(|permit| Reserved { _permit: permit })
+        Arc::clone(&self.free).acquire_many_owned(pieces).await.ok().map(|permit| Reservation { _permit: permit })
     }
 }
 
-impl Reserved {
+impl Reservation {
     /// Returns the same bytes. They keep the memory reserved as long as any part of them is in use.
     pub(crate) fn with(self, frame: Bytes) -> Bytes {
-        Bytes::from_owner(Counted { frame, _reserved: self })
+        Bytes::from_owner(ReservedFrame { frame, _reserved: self })
     }
 }
 
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_beyond_the_limit_gets_everything_there_is() {
+    async fn a_request_above_the_limit_reserves_the_whole_pool() {
         let memory = RequestMemory::new(4 * PIECE_BYTES);
         let reserved = memory.reserve(usize::MAX).await.expect("memory");
         assert_eq!(free_bytes(&memory), 0);

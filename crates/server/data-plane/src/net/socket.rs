@@ -162,12 +162,12 @@ impl Socket {
                 Ok(first.filled().len()).into()
             })
         });
-        unless_idle(alarm, *idle, read).await
+        with_idle_timeout(alarm, *idle, read).await
     }
 
     async fn read_more(&mut self, room: usize) -> Result<usize, ReadError> {
         self.buffer.reserve(room);
-        unless_idle(&mut self.alarm, self.idle, self.stream.read_buf(&mut self.buffer)).await
+        with_idle_timeout(&mut self.alarm, self.idle, self.stream.read_buf(&mut self.buffer)).await
     }
 
     /// Writes all of `frame`. Fails if the client accepts no bytes within the idle timeout.
@@ -205,7 +205,7 @@ pub(super) fn api_key(frame: &Bytes) -> Option<Api> {
 }
 
 /// Awaits `read`, and fails after the idle timeout.
-async fn unless_idle(
+async fn with_idle_timeout(
     alarm: &mut Pin<Box<Sleep>>,
     idle: Duration,
     read: impl Future<Output = io::Result<usize>>,

@@ -27,7 +27,7 @@ enum Name {
 type Entity = (Name, Name);
 
 /// The (user, client id) key under which usage is tracked. An unused part is empty.
-type Sharer = (String, String);
+type UsageKey = (String, String);
 
 /// The levels at which quotas are set.
 const BY_CLIENT_ID: u8 = 1;
@@ -40,7 +40,7 @@ pub(super) struct ClientQuotas {
     windows: Windows,
     limits: HashMap<Entity, f64>,
     levels: u8,
-    usage: HashMap<Sharer, Usage>,
+    usage: HashMap<UsageKey, Usage>,
     sweep_at: usize,
 }
 
@@ -82,7 +82,7 @@ impl ClientQuotas {
     }
 
     /// Returns the key under which a client's usage is tracked.
-    fn sharer(&self, user: &str, client_id: &str) -> Sharer {
+    fn usage_key(&self, user: &str, client_id: &str) -> UsageKey {
         let both = || (user.to_owned(), client_id.to_owned());
         let by_user = || (user.to_owned(), String::new());
         match self.levels {
@@ -107,7 +107,7 @@ impl ClientQuotas {
         }
     }
 
-    fn limit_of(&self, (user, client_id): &Sharer) -> Option<f64> {
+    fn limit_of(&self, (user, client_id): &UsageKey) -> Option<f64> {
         let find = |user: Name, client: Name| self.limits.get(&(user, client)).copied();
         let named = |name: &str| Name::Named(name.to_owned());
         match (user.is_empty(), client_id.is_empty()) {
@@ -123,15 +123,15 @@ impl ClientQuotas {
 
     /// Returns the limit for a client, and what it has used.
     fn usage(&mut self, user: &str, client_id: &str, now_ms: i64) -> Option<(f64, &mut Usage)> {
-        let sharer = self.sharer(user, client_id);
-        let limit = self.limit_of(&sharer)?;
-        if self.usage.len() >= self.sweep_at && !self.usage.contains_key(&sharer) {
+        let usage_key = self.usage_key(user, client_id);
+        let limit = self.limit_of(&usage_key)?;
+        if self.usage.len() >= self.sweep_at && !self.usage.contains_key(&usage_key) {
             // After this time without usage, a client is the same as a new one.
             let memory_ms = self.windows.memory_ms();
             self.usage.retain(|_, usage| now_ms - usage.last_ms < memory_ms);
             self.sweep_at = (self.usage.len() * 2).max(CLIENTS_BEFORE_SWEEP);
         }
-        let usage = self.usage.entry(sharer).or_default();
+        let usage = self.usage.entry(usage_key).or_default();
         usage.last_ms = now_ms;
         Some((limit, usage))
     }
@@ -154,7 +154,7 @@ impl ClientQuotas {
 
     /// Returns the largest amount that a client can use at once without being sure to be throttled.
     pub(super) fn burst(&mut self, user: &str, client_id: &str) -> Option<f64> {
-        let limit = self.limit_of(&self.sharer(user, client_id))?;
+        let limit = self.limit_of(&self.usage_key(user, client_id))?;
         Some(self.windows.burst(limit))
     }
 
@@ -218,7 +218,7 @@ mod tests {
     }
 
     fn limit(quotas: &ClientQuotas, user: &str, client_id: &str) -> Option<f64> {
-        quotas.limit_of(&quotas.sharer(user, client_id))
+        quotas.limit_of(&quotas.usage_key(user, client_id))
     }
 
     #[test]
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_quota_binds_what_was_used_already() {
+    fn a_changed_quota_applies_to_earlier_usage() {
         let mut quotas = quotas(&[(&[(CLIENT_ID, None)], 1000.0)]);
         assert_eq!(quotas.record("A", "1", 5000.0, i64::MAX, 0), 0);
         let mut image = ClientQuotasImage::default();
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn who_uses_nothing_any_more_is_forgotten() {
+    fn inactive_clients_expire() {
         let mut quotas = quotas(&[(&[(CLIENT_ID, None)], 1000.0)]);
         for client in 0..5000 {
             quotas.record("A", &client.to_string(), 1.0, i64::MAX, client * 20);

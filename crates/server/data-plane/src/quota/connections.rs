@@ -179,7 +179,7 @@ impl Connections {
         }
         let limit = self.limits.listener(listener).rate;
         pause_ms = pause_ms.max(throttle(self.listener_rates.entry(Arc::clone(listener)).or_default(), limit));
-        bounded(pause_ms, windows)
+        cap_to_window(pause_ms, windows)
     }
 
     /// Counts a connection as open, or returns why it cannot be. The caller must report its end to
@@ -203,7 +203,7 @@ impl Connections {
                     self.rate.record(windows, -1.0, now_ms);
                 }
                 self.listener_rates.entry(Arc::clone(listener)).or_default().record(windows, -1.0, now_ms);
-                return Admission::Throttled { ms: bounded(throttle_ms, windows) };
+                return Admission::Throttled { ms: cap_to_window(throttle_ms, windows) };
             }
         }
         let limit = self.limits.per_ip(ip);
@@ -243,7 +243,7 @@ impl Connections {
 }
 
 /// Limits a pause to the length of one window.
-fn bounded(ms: i64, windows: Windows) -> u32 {
+fn cap_to_window(ms: i64, windows: Windows) -> u32 {
     u32::try_from(ms.clamp(0, windows.size_ms)).unwrap_or(u32::MAX)
 }
 
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_only_so_many_connections() {
+    fn connections_per_ip_are_limited() {
         let mut all = connections(&[("max.connections.per.ip", "1"), ("max.connections.per.ip.overrides", "10.0.0.2:2")]);
         assert_eq!(all.admit(&listener(), IP, 0), Admission::Admitted);
         assert_eq!(all.admit(&listener(), IP, 0), Admission::TooMany { limit: 1 });

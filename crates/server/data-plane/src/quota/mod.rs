@@ -4,7 +4,7 @@
 //! and does not read from it during that time (KIP-219). The response to a fetch then has no
 //! records. A strict quota for changes of partitions refuses the request instead (KIP-599).
 //!
-//! Invariant: if no quota is set, a request only reads a flag ([`Quotas::account`]). Sources:
+//! Invariant: if no quota is set, a request only reads a flag ([`Quotas::quota_usage`]). Sources:
 //! Kafka's `ClientQuotaManager` and its subclasses, `RequestHandlerHelper`, and `KafkaApis` for
 //! what counts.
 //!
@@ -22,7 +22,7 @@ use ottla_controller::{PartitionChangeQuota, quotas as names};
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::metadata::publisher::Publisher;
-use ottla_server_common::account::Account;
+use ottla_server_common::quota_usage::QuotaUsage;
 use ottla_server_common::rate::Windows;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::clock::Clock;
@@ -86,8 +86,8 @@ impl Quotas {
     }
 
     /// Returns a usage tracker for a request, or `None` if no client has a quota.
-    pub(crate) fn account(&self) -> Option<Arc<Account>> {
-        self.any.load(Ordering::Relaxed).then(|| Arc::new(Account::new()))
+    pub(crate) fn account(&self) -> Option<Arc<QuotaUsage>> {
+        self.any.load(Ordering::Relaxed).then(|| Arc::new(QuotaUsage::new()))
     }
 
     fn is_set(&self, kind: QuotaKind) -> bool {
@@ -105,7 +105,7 @@ impl Quotas {
         }
     }
 
-    fn record_time(&self, ctx: &RequestContext, account: &Account, now_ms: i64) -> u32 {
+    fn record_time(&self, ctx: &RequestContext, account: &QuotaUsage, now_ms: i64) -> u32 {
         let percentage = account.busy() as f64 * 100.0 / 1e9;
         self.record(QuotaKind::Request, ctx, percentage, self.window_ms, now_ms)
     }
@@ -130,7 +130,7 @@ impl Quotas {
 
     /// Counts a fetch whose response would have this many bytes. If this returns a throttle time,
     /// the response must have no records, and its bytes do not count.
-    pub(crate) fn settle_fetch(&self, ctx: &RequestContext, bytes: usize) -> u32 {
+    pub(crate) fn charge_fetch(&self, ctx: &RequestContext, bytes: usize) -> u32 {
         let Some(account) = &ctx.account else { return 0 };
         let now_ms = self.now_ms();
         let time_ms = self.record_time(ctx, account, now_ms);

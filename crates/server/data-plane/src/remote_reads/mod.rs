@@ -1,7 +1,7 @@
 //! Reads the records that only the bucket still has, for consumers, share groups and searches by
 //! time. Sources: `RemoteLogManager.read`, `RemoteLogReader`, `DelayedRemoteFetch`, KIP-405, KIP-956.
 //!
-//! A request polls its [`Round`], which never blocks. That starts a job, which reads through
+//! A request polls its [`RequestReads`], which never blocks. That starts a job, which reads through
 //! [`tiers`] in its own task and then wakes the request.
 //!
 //! Invariants:
@@ -15,8 +15,8 @@
 //! Differs: reads beyond the limit wait, and a failure is KAFKA_STORAGE_ERROR. Kafka answers
 //! UNKNOWN_SERVER_ERROR in both cases.
 
-mod account;
-mod round;
+mod stats;
+mod request_reads;
 mod tiers;
 
 use std::collections::HashMap;
@@ -29,9 +29,9 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use self::account::Account;
-pub use self::account::Fetches;
-pub(crate) use self::round::Round;
+use self::stats::RemoteReadStats;
+pub use self::stats::Fetches;
+pub(crate) use self::request_reads::RequestReads;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
 use ottla_log::storage::log::{FetchIsolation, MAX_TIMESTAMP, TimestampAndOffset};
 use ottla_replication::partition::Partition;
@@ -49,16 +49,16 @@ const BUDGET_BYTES: usize = 64 << 20;
 /// The maximum number of pending reads. Clients control their number, and each takes memory.
 const MAX_JOBS: usize = 10_000;
 /// The timeout of a remote read, after which it releases its permit.
-const READ_LIMIT: Duration = Duration::from_secs(120);
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long records wait for their consumer while memory is plentiful. It is the default of
 /// `max.poll.interval.ms`.
-const KEPT_FOR: Duration = Duration::from_secs(300);
+const RESULT_TTL: Duration = Duration::from_secs(300);
 /// How long a failure is cached, because consumers retry without backoff.
-const PAUSE: Duration = Duration::from_secs(1);
+const FAILURE_TTL: Duration = Duration::from_secs(1);
 
 /// Identifies a remote read. Requests with the same key share one job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Place {
+struct ReadKey {
     topic_id: Uuid,
     partition: i32,
     /// Under another leader, the offset may hold other records.
@@ -69,7 +69,7 @@ struct Place {
 }
 
 struct Job {
-    place: Place,
+    place: ReadKey,
     max_bytes: usize,
     begun: Instant,
     /// The number of requests that have asked for it.
@@ -81,12 +81,12 @@ struct Job {
 }
 
 /// Records that hold their share of the memory budget until dropped.
-struct Charged {
+struct BudgetedRecords {
     records: Bytes,
     _memory: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for Charged {
+impl AsRef<[u8]> for BudgetedRecords {
     fn as_ref(&self) -> &[u8] {
         &self.records
     }
@@ -96,14 +96,14 @@ impl AsRef<[u8]> for Charged {
 pub struct RemoteReads {
     tier: Arc<Tier>,
     config: Arc<DynamicConfig>,
-    pub account: Account,
-    jobs: Mutex<HashMap<Place, Arc<Job>>>,
+    pub account: RemoteReadStats,
+    jobs: Mutex<HashMap<ReadKey, Arc<Job>>>,
     /// One permit for each byte.
     memory: Arc<Semaphore>,
-    turns: Semaphore,
-    /// The number of permits that `turns` has in all.
-    turn_count: Mutex<usize>,
-    /// See [`Round::give_way`].
+    permits: Semaphore,
+    /// The number of permits that `permits` has in all.
+    permit_count: Mutex<usize>,
+    /// See [`RequestReads::give_way`].
     responses: Semaphore,
 }
 
@@ -115,12 +115,12 @@ impl RemoteReads {
     pub fn new(tier: Arc<Tier>, config: Arc<DynamicConfig>, clock: Arc<dyn Clock>) -> Arc<RemoteReads> {
         Arc::new(RemoteReads {
             tier,
-            account: Account::new(config.static_config(), clock),
+            account: RemoteReadStats::new(config.static_config(), clock),
             config,
             jobs: Mutex::default(),
             memory: Arc::new(Semaphore::new(BUDGET_BYTES)),
-            turns: Semaphore::new(0),
-            turn_count: Mutex::new(0),
+            permits: Semaphore::new(0),
+            permit_count: Mutex::new(0),
             responses: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2)),
         })
     }
@@ -159,7 +159,7 @@ impl RemoteReads {
 
     /// Returns the job for a key, and whether it is new. Starts one only if `max_bytes` is above 0
     /// and the limits allow it.
-    fn job(self: &Arc<Self>, partition: &Arc<Partition>, place: Place, max_bytes: usize) -> Option<(Arc<Job>, bool)> {
+    fn job(self: &Arc<Self>, partition: &Arc<Partition>, place: ReadKey, max_bytes: usize) -> Option<(Arc<Job>, bool)> {
         let mut jobs = self.jobs.lock();
         if let Some(job) = jobs.get(&place) {
             return Some((Arc::clone(job), false));
@@ -192,12 +192,12 @@ impl RemoteReads {
         job.waiters.wake_all();
         let ended = Instant::now();
         if matches!(outcome, Err(ErrorCode::KafkaStorageError)) {
-            sleep(PAUSE).await;
+            sleep(FAILURE_TTL).await;
         }
         // A retained result acts as a cache, so reads that bypass the cache do not keep theirs.
         let may_stay = outcome.is_ok() && !job.place.skips_cache;
-        let is_kept = || may_stay && ended.elapsed() < KEPT_FOR && reads.upgrade().is_some_and(|reads| reads.has_room());
-        while timeout(PAUSE, job.collected.notified()).await.is_err() && is_kept() {}
+        let is_kept = || may_stay && ended.elapsed() < RESULT_TTL && reads.upgrade().is_some_and(|reads| reads.has_room());
+        while timeout(FAILURE_TTL, job.collected.notified()).await.is_err() && is_kept() {}
         if let Some(reads) = reads.upgrade() {
             reads.jobs.lock().remove(&job.place);
         }
@@ -221,7 +221,7 @@ impl RemoteReads {
         self.follow_config();
         let mut awaited = "a read permit and memory, which other reads and their consumers hold";
         let reading = async {
-            let _turn = self.turns.acquire().await;
+            let _turn = self.permits.acquire().await;
             let mut reserved = self.reserve(max_bytes).await;
             awaited = "the store";
             let read = tiers.read(offset, max_bytes, isolation).await?;
@@ -232,10 +232,10 @@ impl RemoteReads {
                 Some(memory) => memory,
                 None => self.reserve(read.records.len()).await,
             };
-            Ok(Read { records: Bytes::from_owner(Charged { records: read.records, _memory: memory }), aborted: read.aborted })
+            Ok(Read { records: Bytes::from_owner(BudgetedRecords { records: read.records, _memory: memory }), aborted: read.aborted })
         };
-        let read = timeout(READ_LIMIT, reading).await;
-        match read.unwrap_or_else(|_| Err(Failure::Store(format!("the read has waited {} s for {awaited}", READ_LIMIT.as_secs())))) {
+        let read = timeout(READ_TIMEOUT, reading).await;
+        match read.unwrap_or_else(|_| Err(Failure::Store(format!("the read has waited {} s for {awaited}", READ_TIMEOUT.as_secs())))) {
             Ok(read) => {
                 self.account.fetched(partition, offset, read.records.len(), begun.elapsed());
                 Ok(read)
@@ -254,12 +254,12 @@ impl RemoteReads {
     fn follow_config(&self) {
         let config = self.config.current();
         let wanted = config.long("remote.log.reader.threads") + config.long("remote.log.reader.max.pending.tasks");
-        let (wanted, mut count) = (wanted.clamp(1, MAX_JOBS as i64) as usize, self.turn_count.lock());
+        let (wanted, mut count) = (wanted.clamp(1, MAX_JOBS as i64) as usize, self.permit_count.lock());
         if wanted > *count {
-            self.turns.add_permits(wanted - *count);
+            self.permits.add_permits(wanted - *count);
             *count = wanted;
         } else {
-            *count -= self.turns.forget_permits(*count - wanted);
+            *count -= self.permits.forget_permits(*count - wanted);
         }
     }
 }

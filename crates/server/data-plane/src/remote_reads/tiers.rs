@@ -78,7 +78,7 @@ impl<'a> Tiers<'a> {
         };
         let mut aborted = self.aborted(span.as_ref().map_or(offset, |span| span.start_offset), to).await?;
         if let Some(span) = span {
-            self.add_forgotten(&span, &records, to, &mut aborted).await?;
+            self.add_unindexed_aborts(&span, &records, to, &mut aborted).await?;
         }
         Ok(Read { records, aborted })
     }
@@ -123,7 +123,7 @@ impl<'a> Tiers<'a> {
 
     /// Adds aborted transactions before `to` that the span's manifest lists but later indexes lack.
     /// A replica that lost its producer snapshots cannot index a transaction's remote start.
-    async fn add_forgotten(&self, span: &Span, records: &[u8], to: i64, found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
+    async fn add_unindexed_aborts(&self, span: &Span, records: &[u8], to: i64, found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
         let Some(listed) = self.storage.aborted_txns(&span.segment).await.map_err(of_segment(span))? else {
             return self.add_by_markers(span, records, found).await;
         };

@@ -12,7 +12,7 @@ const MAX_PRODUCERS: usize = 10_000;
 
 /// A batch's position in its producer's sequence.
 #[derive(Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct BatchPosition {
     pub(super) partition: i32,
     /// Tracked because the producer may have advanced under another leader.
     pub(super) leader_epoch: i32,
@@ -21,12 +21,12 @@ pub(super) struct Place {
     pub(super) base_sequence: i32,
 }
 
-impl Place {
+impl BatchPosition {
     fn producer(&self) -> (i32, i64) {
         (self.partition, self.producer_id)
     }
 
-    fn comes_after(&self, other: &Place) -> bool {
+    fn comes_after(&self, other: &BatchPosition) -> bool {
         // Sequence numbers wrap around after `i32::MAX`.
         let distance = self.base_sequence.wrapping_sub(other.base_sequence) & i32::MAX;
         (self.leader_epoch, self.producer_epoch) == (other.leader_epoch, other.producer_epoch) && (1..i32::MAX / 2).contains(&distance)
@@ -35,16 +35,16 @@ impl Place {
 
 /// The batch that each producer of a topic has yet to retry.
 #[derive(Default)]
-pub(super) struct Deferred(Mutex<HashMap<(i32, i64), Place>>);
+pub(super) struct Deferred(Mutex<HashMap<(i32, i64), BatchPosition>>);
 
 impl Deferred {
     /// Returns whether a batch would overtake one that was deferred.
-    pub(super) fn is_early(&self, place: &Place) -> bool {
+    pub(super) fn is_early(&self, place: &BatchPosition) -> bool {
         self.0.lock().get(&place.producer()).is_some_and(|deferred| place.comes_after(deferred))
     }
 
     /// Records whether an in-order batch was deferred.
-    pub(super) fn note(&self, place: Place, is_deferred: bool) {
+    pub(super) fn note(&self, place: BatchPosition, is_deferred: bool) {
         let mut places = self.0.lock();
         if is_deferred {
             if places.len() == MAX_PRODUCERS {

@@ -92,9 +92,9 @@ impl SchemaValidation {
     }
 
     /// Logs the selected brokers that registered without a schema registry.
-    fn warn_of_unable_brokers(&self, image: &MetadataImage, is_news: impl Fn(i32) -> bool) {
+    fn warn_of_brokers_without_registry(&self, image: &MetadataImage, is_selected: impl Fn(i32) -> bool) {
         let Some(topic) = self.any_topic() else { return };
-        for id in unable_brokers(image).filter(|&id| is_news(id)) {
+        for id in unable_brokers(image).filter(|&id| is_selected(id)) {
             error!(
                 "broker {id} cannot validate schemas for topics such as {topic}, so it refuses their records, or appends them unchecked \
                  if it is Apache Kafka or an older ottla: {ADVICE}"
@@ -168,9 +168,9 @@ impl Publisher for SchemaValidation {
             );
         }
         if !was_used {
-            self.warn_of_unable_brokers(image, |_| true);
+            self.warn_of_brokers_without_registry(image, |_| true);
         } else if !delta.changed_brokers().is_empty() {
-            self.warn_of_unable_brokers(image, |id| delta.changed_brokers().contains(&id));
+            self.warn_of_brokers_without_registry(image, |id| delta.changed_brokers().contains(&id));
         }
     }
 }

@@ -8,25 +8,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_control_plane::schema_validation::registry::{self, complain};
-use ottla_control_plane::schema_validation::validator::{Attempt, TopicValidator, Verdict};
+use ottla_control_plane::schema_validation::registry::{self, warn_rate_limited};
+use ottla_control_plane::schema_validation::validator::{Attempt, TopicValidator, SchemaCheck};
 use ottla_controller::schema_validation::Rules;
 use ottla_log::internal::validation::{MAX_RECORD_ERRORS, decompression_limits, invalid_records};
 use ottla_log::storage::errors::{AppendError, RecordError};
 use ottla_log::storage::inflate::Content;
 use ottla_replication::append_queue::AppendQueue;
 use ottla_replication::partition::Partition;
-use ottla_replication::partition::succession::LeaderPatience;
+use ottla_replication::partition::leader_wait::LeaderWaitBudget;
 use ottla_server_common::request_context::Waited;
 use ottla_wire::protocol::batch::{BatchError, BatchView};
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::{Instant, timeout};
 
-use super::deferred::{Deferred, Place};
+use super::deferred::{Deferred, BatchPosition};
 
 /// How long a request waits for the registry, for all its partitions together.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a check that took this long, the task yields to other requests.
 const LONG_CHECK: Duration = Duration::from_millis(1);
 /// What a producer gets if the registry cannot be asked. All clients retry after it without fetching
@@ -53,12 +53,12 @@ impl From<BatchError> for Rejection {
 }
 
 /// A producer's batch, and where it is going.
-pub(crate) struct Produced<'a> {
+pub(crate) struct ProducedBatch<'a> {
     /// The producer's description for log messages.
     pub(crate) client: &'a (dyn Display + Sync),
     /// How long its request has waited so far.
     pub(crate) waited: &'a Waited,
-    pub(crate) patience: &'a LeaderPatience,
+    pub(crate) leader_wait: &'a LeaderWaitBudget,
     pub(crate) queue: &'a AppendQueue,
     pub(crate) partition: &'a Partition,
     pub(crate) batch: &'a BatchView<'a>,
@@ -96,16 +96,16 @@ impl ValidatedTopic {
     }
 
     /// Returns what the check has learnt about the content of a valid batch.
-    pub(crate) async fn check(&self, produced: Produced<'_>) -> Result<Content, Rejection> {
-        let Produced { patience, partition, batch, .. } = produced;
+    pub(crate) async fn check(&self, produced: ProducedBatch<'_>) -> Result<Content, Rejection> {
+        let ProducedBatch { leader_wait, partition, batch, .. } = produced;
         if !partition.is_leader() {
-            partition.comes_to_lead(patience).await;
+            partition.await_leadership(leader_wait).await;
         }
         let (config, header) = (partition.leader_log(-1)?.config(), batch.header());
         if header.size_bytes() > usize::try_from(config.max_message_bytes).unwrap_or(0) {
             return Err(ErrorCode::MessageTooLarge.into());
         }
-        let place = header.has_producer_id().then(|| Place {
+        let place = header.has_producer_id().then(|| BatchPosition {
             partition: partition.topic_partition().partition,
             leader_epoch: partition.leader_epoch(),
             producer_id: header.producer_id,
@@ -128,8 +128,8 @@ impl ValidatedTopic {
         outcome
     }
 
-    async fn judge(&self, produced: &Produced<'_>, mut attempt: Attempt) -> Result<Content, Rejection> {
-        let &Produced { waited, queue, partition, batch, .. } = produced;
+    async fn judge(&self, produced: &ProducedBatch<'_>, mut attempt: Attempt) -> Result<Content, Rejection> {
+        let &ProducedBatch { waited, queue, partition, batch, .. } = produced;
         let validator = self.validator(&partition.topic_partition().topic).map_err(|reason| self.defer(produced, reason))?;
         let mut content = Content::Unknown;
         loop {
@@ -138,29 +138,29 @@ impl ValidatedTopic {
             } else if batch.header().compression() == Ok(Compression::None) {
                 validator.check(batch, &attempt)
             } else {
-                let mut verdict = Ok(Verdict::TooLong);
+                let mut verdict = Ok(SchemaCheck::TooLong);
                 content = queue.inflate(batch, &mut |inflated| verdict = validator.check(inflated, &attempt));
                 verdict
             };
             // Check integrity first, so corruption is not reported as a schema error. The log
             // checks the rest.
-            if !matches!(verdict, Ok(Verdict::Valid | Verdict::TooLong)) {
+            if !matches!(verdict, Ok(SchemaCheck::Valid | SchemaCheck::TooLong)) {
                 batch.verify_crc()?;
             }
             match verdict? {
-                Verdict::Valid => return Ok(content),
-                Verdict::Invalid { count, errors } => return Err(self.refuse(produced, count, errors)),
-                Verdict::Unavailable(reason) => return Err(self.defer(produced, &reason)),
-                Verdict::TooLong if attempt.is_brief => attempt.is_brief = false,
-                Verdict::TooLong => {
+                SchemaCheck::Valid => return Ok(content),
+                SchemaCheck::Invalid { count, errors } => return Err(self.refuse(produced, count, errors)),
+                SchemaCheck::Unavailable(reason) => return Err(self.defer(produced, &reason)),
+                SchemaCheck::TooLong if attempt.is_brief => attempt.is_brief = false,
+                SchemaCheck::TooLong => {
                     let advice = "Checking the batch against its schemas takes too long; send smaller batches";
                     return Err(Rejection::Batch(ErrorCode::MessageTooLarge, Some(advice.to_owned())));
                 }
-                Verdict::Pending(lookups) => {
+                SchemaCheck::Pending(lookups) => {
                     let began = Instant::now();
-                    let _ = timeout(PATIENCE.saturating_sub(waited.duration()), lookups).await;
+                    let _ = timeout(REGISTRY_TIMEOUT.saturating_sub(waited.duration()), lookups).await;
                     waited.add(began.elapsed());
-                    attempt.may_wait = waited.duration() < PATIENCE;
+                    attempt.may_wait = waited.duration() < REGISTRY_TIMEOUT;
                 }
             }
         }
@@ -172,20 +172,20 @@ impl ValidatedTopic {
     }
 
     /// Rejects a batch and logs why, as producers with `acks=0` or old versions get no reason.
-    fn refuse(&self, produced: &Produced<'_>, count: usize, errors: Vec<(i32, String)>) -> Rejection {
+    fn refuse(&self, produced: &ProducedBatch<'_>, count: usize, errors: Vec<(i32, String)>) -> Rejection {
         self.invalid_records.fetch_add(count as u64, Ordering::Relaxed);
         let (client, partition) = (produced.client, produced.partition.topic_partition());
         if let Some((index, reason)) = errors.first() {
-            complain(&format!("refused a batch from {client} for {partition} because of its record {index}: {reason}"));
+            warn_rate_limited(&format!("refused a batch from {client} for {partition} because of its record {index}: {reason}"));
         }
         let errors = errors.into_iter().map(|(batch_index, message)| RecordError { batch_index, message });
         Rejection::Records(invalid_records(count, errors.collect()))
     }
 
-    fn defer(&self, produced: &Produced<'_>, reason: &str) -> Rejection {
+    fn defer(&self, produced: &ProducedBatch<'_>, reason: &str) -> Rejection {
         self.deferred_batches.fetch_add(1, Ordering::Relaxed);
         let (client, partition) = (produced.client, produced.partition.topic_partition());
-        complain(&format!("{client} must retry its batch for {partition}: {reason}"));
+        warn_rate_limited(&format!("{client} must retry its batch for {partition}: {reason}"));
         Rejection::Batch(TRY_AGAIN, Some(format!("Unable to validate the records against their schemas: {reason}")))
     }
 }

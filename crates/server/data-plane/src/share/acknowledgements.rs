@@ -123,7 +123,7 @@ mod tests {
     const RULES: AcknowledgementRules = AcknowledgementRules { supports_renew: true, is_renew: true };
 
     #[test]
-    fn one_type_for_all_or_one_for_each() {
+    fn a_batch_has_one_acknowledge_type_or_one_per_offset() {
         assert!(are_valid(&[batch(0, 9, &[1])], RULES));
         assert!(are_valid(&[batch(0, 1, &[1, 0]), batch(2, 2, &[3])], RULES));
         for wrong in [batch(0, 9, &[]), batch(0, 9, &[1, 1]), batch(5, 4, &[1]), batch(0, 0, &[5]), batch(0, 0, &[-1])] {
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn renewal_is_said_twice() {
+    fn a_renew_acknowledgement_requires_the_renew_flag() {
         let renewal = [batch(0, 9, &[4])];
         assert!(are_valid(&renewal, RULES));
         assert!(!are_valid(&renewal, AcknowledgementRules { is_renew: false, ..RULES }));
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn members_and_groups_have_names() {
+    fn member_and_group_ids_are_validated() {
         assert!(session_key(Some("g".to_owned()), Some("m".repeat(36))).is_ok());
         assert!(session_key(None, Some("m".to_owned())).is_err());
         assert!(session_key(Some("g".to_owned()), None).is_err());

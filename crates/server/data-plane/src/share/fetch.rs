@@ -21,8 +21,8 @@ use ottla_wire::protocol::records::Records;
 
 use super::log_batches::{self, PlacedBatch};
 use super::share_partition::{AcquireMode, AcquireParams, Acquired, LogBatch};
-use super::{Loaded, ShareError, SharePartitions, State, TopicIdPartition};
-use crate::remote_reads::Round;
+use super::{LoadedShare, ShareError, SharePartitions, State, TopicIdPartition};
+use crate::remote_reads::RequestReads;
 
 /// The size of a remote read. Small, because records that are not acquired are read again.
 const REMOTE_READ_BYTES: usize = 1 << 20;
@@ -67,11 +67,11 @@ struct Candidate {
     is_remote: bool,
 }
 
-struct Fetching<'a> {
+struct PendingFetch<'a> {
     shares: &'a SharePartitions,
     fetch: &'a ShareFetch,
     isolation: FetchIsolation,
-    partitions: Vec<(TopicIdPartition, Result<Arc<Loaded>, ShareError>)>,
+    partitions: Vec<(TopicIdPartition, Result<Arc<LoadedShare>, ShareError>)>,
 }
 
 impl SharePartitions {
@@ -81,12 +81,12 @@ impl SharePartitions {
             return Vec::new();
         }
         let opened = partitions.into_iter().map(|it| (it, self.open(&fetch.group_id, it).map_err(ShareError::from)));
-        let fetching = Fetching { shares: self, fetch, isolation: self.isolation(&fetch.group_id), partitions: opened.collect() };
+        let fetching = PendingFetch { shares: self, fetch, isolation: self.isolation(&fetch.group_id), partitions: opened.collect() };
         fetching.run().await
     }
 }
 
-impl Fetching<'_> {
+impl PendingFetch<'_> {
     async fn run(&self) -> Vec<FetchedPartition> {
         let deadline = tokio::time::Instant::now() + Duration::from_millis(self.fetch.max_wait_ms);
         let waiter = Waiter::new();
@@ -107,11 +107,11 @@ impl Fetching<'_> {
             let is_due = |it: &Candidate| it.read.as_ref().map_or(!it.is_remote, |read| it.is_remote && !read.records.is_empty());
             if is_late || candidates.iter().any(is_due) || (!candidates.is_empty() && bytes >= self.fetch.min_bytes) {
                 let (fetched, again) = self.acquire(candidates);
-                let has_news = fetched.iter().any(|it| it.error.is_some() || !it.acquired.is_empty());
-                if again && !has_news {
+                let has_changes = fetched.iter().any(|it| it.error.is_some() || !it.acquired.is_empty());
+                if again && !has_changes {
                     continue;
                 }
-                if is_late || has_news {
+                if is_late || has_changes {
                     failed.extend(fetched);
                     return failed;
                 }
@@ -122,7 +122,7 @@ impl Fetching<'_> {
 
     /// Returns the partitions that have an error.
     fn failed(&self) -> Vec<FetchedPartition> {
-        let error = |loaded: &Result<Arc<Loaded>, ShareError>| match loaded {
+        let error = |loaded: &Result<Arc<LoadedShare>, ShareError>| match loaded {
             Err(error) => Some(error.clone()),
             Ok(loaded) => match &loaded.lock().state {
                 State::Ended(error) => Some(error.clone()),
@@ -133,7 +133,7 @@ impl Fetching<'_> {
     }
 
     /// Reads the logs of the partitions in which records may be acquired.
-    fn candidates(&self, waiter: &Arc<Waiter>, round: &mut Option<Box<Round>>) -> Vec<Candidate> {
+    fn candidates(&self, waiter: &Arc<Waiter>, round: &mut Option<Box<RequestReads>>) -> Vec<Candidate> {
         let settings = self.shares.settings(&self.fetch.group_id);
         let mut offsets = Vec::new();
         for (at, (_, loaded)) in self.partitions.iter().enumerate() {
@@ -155,7 +155,7 @@ impl Fetching<'_> {
             let mut read = Self::read(loaded, &params);
             let is_remote = matches!(read, Err(ErrorCode::OffsetMovedToTieredStorage));
             if is_remote && let Some(reads) = &self.shares.remote_reads {
-                let round = round.get_or_insert_with(|| Box::new(Round::new(reads, waiter, self.fetch.max_bytes)));
+                let round = round.get_or_insert_with(|| Box::new(RequestReads::new(reads, waiter, self.fetch.max_bytes)));
                 read = round.fetch(at, &loaded.partition, &FetchParams { max_bytes: max_bytes.min(REMOTE_READ_BYTES), ..params });
             }
             has_records |= read.as_ref().is_ok_and(|read| !read.records.is_empty());
@@ -164,7 +164,7 @@ impl Fetching<'_> {
         candidates
     }
 
-    fn read(loaded: &Loaded, params: &FetchParams) -> Result<ReadInfo, ErrorCode> {
+    fn read(loaded: &LoadedShare, params: &FetchParams) -> Result<ReadInfo, ErrorCode> {
         match loaded.partition.fetch(params)? {
             FetchOutcome::Data(mut info) => {
                 if info.first_entry_incomplete {
@@ -202,7 +202,7 @@ impl Fetching<'_> {
 
     fn acquire_from(
         &self,
-        loaded: &Arc<Loaded>,
+        loaded: &Arc<LoadedShare>,
         id: TopicIdPartition,
         fetch_offset: i64,
         read: &ReadInfo,
@@ -247,7 +247,7 @@ impl Fetching<'_> {
     }
 
     /// Moves the share partition forward to the new beginning of its log.
-    fn skip_to_log_start(&self, loaded: &Arc<Loaded>, id: TopicIdPartition) -> FetchedPartition {
+    fn skip_to_log_start(&self, loaded: &Arc<LoadedShare>, id: TopicIdPartition) -> FetchedPartition {
         let settings = self.shares.settings(&self.fetch.group_id);
         if let Ok(log) = loaded.partition.leader_log(-1)
             && let State::Active(partition) = &mut loaded.lock().state

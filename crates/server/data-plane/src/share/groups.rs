@@ -12,7 +12,7 @@ use ottla_coordinator::group::{GroupError, validate_share_group_heartbeat};
 use ottla_coordinator::runtime::Effects;
 use ottla_coordinator::share::{SharePartitionKey, ShareStateError};
 use ottla_server_common::request_context::RequestContext;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::tasks::boxed;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
@@ -56,7 +56,7 @@ impl GroupCoordinator {
     }
 
     pub async fn describe_share_groups(&self, group_ids: Vec<String>) -> Vec<DescribedGroup> {
-        let described = side_by_side(group_ids, |group_id| async move {
+        let described = run_concurrently(group_ids, |group_id| async move {
             let failed = |group_id: String, error: ErrorCode| DescribedGroup {
                 group_id,
                 error_code: error.code(),
@@ -137,7 +137,7 @@ async fn initialize(broker: &Arc<Broker>, initialization: &StateInitialization) 
     if !initialization.partitions.is_empty() && !broker.share_coordinator.topic_exists() {
         auto_topic_creation::create(broker, None, &[topic_name::SHARE_GROUP_STATE]).await;
     }
-    let errors = side_by_side(initialization.partitions.clone(), |(topic_id, partition, start_offset)| async move {
+    let errors = run_concurrently(initialization.partitions.clone(), |(topic_id, partition, start_offset)| async move {
         let key = SharePartitionKey { group_id: initialization.group_id.clone(), topic_id, partition };
         let error = broker.share_persister.initialize(&key, initialization.state_epoch, start_offset).await.err()?;
         tracing::warn!("the share group state of {key} could not be initialized: {error}");
@@ -147,12 +147,12 @@ async fn initialize(broker: &Arc<Broker>, initialization: &StateInitialization) 
 }
 
 /// Deletes share partition states. Returns an error for each topic that was not fully deleted.
-async fn forget(broker: &Arc<Broker>, deletion: &StateDeletion) -> BTreeMap<Uuid, ShareStateError> {
+async fn delete_states(broker: &Arc<Broker>, deletion: &StateDeletion) -> BTreeMap<Uuid, ShareStateError> {
     let mut keys = Vec::new();
     for (&topic_id, partitions) in &deletion.partitions {
         keys.extend(partitions.iter().map(|&partition| SharePartitionKey { group_id: deletion.group_id.clone(), topic_id, partition }));
     }
-    let failures = side_by_side(keys, |key| async move {
+    let failures = run_concurrently(keys, |key| async move {
         let error = broker.share_persister.delete(&key).await.err()?;
         tracing::warn!("the share group state of {key} could not be deleted: {error}");
         Some((key.topic_id, error))
@@ -213,7 +213,7 @@ pub async fn delete_offsets(
     }
     let OffsetDeletion { deletion, errors } = broker.groups.begin_share_offset_deletion(request).await?;
     let Some(deletion) = deletion else { return Ok(errors) };
-    let failed = forget(broker, &deletion).await;
+    let failed = delete_states(broker, &deletion).await;
     let image = broker.image();
     let answer = |topic_id: Uuid, error: Option<ErrorCode>| DeleteShareGroupOffsetsResponseTopic {
         topic_name: image.topics.topic_by_id(topic_id).map(|topic| topic.name.clone()).unwrap_or_default(),
@@ -236,7 +236,7 @@ pub async fn delete_offsets(
 /// happen before the group itself is deleted.
 pub async fn prepare_deletion(broker: &Arc<Broker>, group_id: &str) -> Result<(), ErrorCode> {
     let Some(deletion) = broker.groups.begin_share_group_deletion(group_id.to_owned()).await? else { return Ok(()) };
-    match forget(broker, &deletion).await.into_values().next() {
+    match delete_states(broker, &deletion).await.into_values().next() {
         Some(error) => Err(error.code),
         None => Ok(()),
     }

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_between_offsets_are_those_with_a_record_there() {
+    fn runs_between_returns_overlapping_runs() {
         let mut it = InFlight::default();
         it.insert(0, run(4, Available));
         it.insert(10, run(14, Available));
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_before_the_start_is_forgotten() {
+    fn runs_below_the_start_offset_are_removed() {
         let mut it = InFlight::default();
         it.insert(0, run(4, Available));
         it.insert(5, run(9, Available));

@@ -135,7 +135,7 @@ impl Inner {
 }
 
 /// A share partition that this broker has loaded or is loading.
-struct Loaded {
+struct LoadedShare {
     key: SharePartitionKey,
     partition: Arc<Partition>,
     inner: Mutex<Inner>,
@@ -148,7 +148,7 @@ struct Loaded {
     is_abandoned: AtomicBool,
 }
 
-impl Loaded {
+impl LoadedShare {
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock()
     }
@@ -174,7 +174,7 @@ impl Loaded {
     }
 }
 
-impl Drop for Loaded {
+impl Drop for LoadedShare {
     /// Wakes the lock expiry task so that it exits.
     fn drop(&mut self) {
         self.locks_changed.notify_one();
@@ -184,12 +184,12 @@ impl Drop for Loaded {
 /// All share partitions of this broker, and the sessions that read them.
 pub struct SharePartitions {
     pub(crate) sessions: ShareSessions,
-    loaded: Mutex<HashMap<SharePartitionKey, Arc<Loaded>>>,
+    loaded: Mutex<HashMap<SharePartitionKey, Arc<LoadedShare>>>,
     persister: Arc<SharePersister>,
     dead_letter_groups: dead_letters::Groups,
     /// Asks [`dead_letters::writer`] for a task. A share partition has one request at a time.
-    request_archiving: mpsc::UnboundedSender<Arc<Loaded>>,
-    archiving_requests: tokio::sync::Mutex<mpsc::UnboundedReceiver<Arc<Loaded>>>,
+    request_archiving: mpsc::UnboundedSender<Arc<LoadedShare>>,
+    archiving_requests: tokio::sync::Mutex<mpsc::UnboundedReceiver<Arc<LoadedShare>>>,
     replicas: Arc<Replicas>,
     remote_reads: Option<Arc<RemoteReads>>,
     config: Arc<DynamicConfig>,
@@ -281,7 +281,7 @@ impl SharePartitions {
     }
 
     /// Returns the share partition, and begins to load it if it is not loaded.
-    fn open(&self, group_id: &str, (topic_id, index): TopicIdPartition) -> Result<Arc<Loaded>, ErrorCode> {
+    fn open(&self, group_id: &str, (topic_id, index): TopicIdPartition) -> Result<Arc<LoadedShare>, ErrorCode> {
         let key = SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition: index };
         let mut loaded = self.loaded.lock();
         if let Some(loaded) = loaded.get(&key).filter(|it| !it.is_abandoned()) {
@@ -291,7 +291,7 @@ impl SharePartitions {
             abandoned.end(ErrorCode::NotLeaderOrFollower.into());
         }
         let partition = self.led_partition(topic_id, index)?;
-        let new = Arc::new(Loaded {
+        let new = Arc::new(LoadedShare {
             key: key.clone(),
             partition,
             inner: Mutex::new(Inner {
@@ -313,12 +313,12 @@ impl SharePartitions {
     }
 
     /// Returns the share partition if it is loaded.
-    fn find(&self, group_id: &str, (topic_id, partition): TopicIdPartition) -> Option<Arc<Loaded>> {
+    fn find(&self, group_id: &str, (topic_id, partition): TopicIdPartition) -> Option<Arc<LoadedShare>> {
         self.loaded.lock().get(&SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition }).map(Arc::clone)
     }
 
     /// Drops a share partition. Its next use loads it again.
-    fn drop_loaded(&self, it: &Arc<Loaded>, error: ShareError) {
+    fn drop_loaded(&self, it: &Arc<LoadedShare>, error: ShareError) {
         {
             let mut loaded = self.loaded.lock();
             if loaded.get(&it.key).is_some_and(|current| Arc::ptr_eq(current, it)) {
@@ -328,8 +328,8 @@ impl SharePartitions {
         it.end(error);
     }
 
-    fn drop_where(&self, gone: impl Fn(&Loaded) -> bool, error: ErrorCode) {
-        let gone: Vec<Arc<Loaded>> = self.loaded.lock().values().filter(|it| gone(it)).map(Arc::clone).collect();
+    fn drop_where(&self, gone: impl Fn(&LoadedShare) -> bool, error: ErrorCode) {
+        let gone: Vec<Arc<LoadedShare>> = self.loaded.lock().values().filter(|it| gone(it)).map(Arc::clone).collect();
         for it in gone {
             self.drop_loaded(&it, error.into());
         }
@@ -373,14 +373,14 @@ impl SharePartitions {
     }
 
     /// Queues a state write. The returned channel resolves when it is persisted.
-    fn submit(&self, loaded: &Arc<Loaded>, inner: &mut Inner, change: Change) -> Answer {
+    fn submit(&self, loaded: &Arc<LoadedShare>, inner: &mut Inner, change: Change) -> Answer {
         let (sender, answer) = oneshot::channel();
         let write = Write { transition: Some(change.transition), state_batches: change.state_batches, answer: Some(sender) };
         self.queue(loaded, inner, write);
         answer
     }
 
-    fn queue(&self, loaded: &Arc<Loaded>, inner: &mut Inner, write: Write) {
+    fn queue(&self, loaded: &Arc<LoadedShare>, inner: &mut Inner, write: Write) {
         inner.writes.push(write);
         if !inner.is_writing
             && let Some(this) = self.this.upgrade()
@@ -418,13 +418,13 @@ impl SharePartitions {
 
     /// Drops a group's share partitions once their state writes and dead letters are finished.
     fn forget_when_written(&self, group_id: &str) {
-        let is_idle = |it: &Loaded| {
+        let is_idle = |it: &LoadedShare| {
             let inner = it.lock();
             let has_dead_records = inner.dead_record_count() > 0;
             it.is_abandoned.fetch_or(has_dead_records && !inner.is_writing, Ordering::Relaxed);
             !has_dead_records && !inner.is_writing
         };
-        let idle: Vec<Arc<Loaded>> =
+        let idle: Vec<Arc<LoadedShare>> =
             self.loaded.lock().values().filter(|it| it.key.group_id == group_id && is_idle(it)).map(Arc::clone).collect();
         for it in idle {
             self.drop_loaded(&it, ErrorCode::NotLeaderOrFollower.into());
@@ -445,7 +445,7 @@ impl SharePartitions {
 type Answer = oneshot::Receiver<Result<(), ShareError>>;
 
 /// Reads a share partition's state and makes it active.
-async fn load(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
+async fn load(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
     match restore(&shares, &loaded).await {
         Ok(partition) => {
             {
@@ -469,7 +469,7 @@ async fn load(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
 ///
 /// Differs: a start that depends on the time is persisted before any record is handed out. Kafka
 /// waits for the first acknowledgement, so a new leader may choose a later start, and skip records.
-async fn restore(shares: &SharePartitions, loaded: &Loaded) -> Result<SharePartition, ShareError> {
+async fn restore(shares: &SharePartitions, loaded: &LoadedShare) -> Result<SharePartition, ShareError> {
     let leader_epoch = loaded.partition.leader_epoch();
     let read = shares.persister.read(&loaded.key, leader_epoch).await?;
     loaded.lock().persisted = resets::Persisted::read(&read);
@@ -491,14 +491,14 @@ async fn restore(shares: &SharePartitions, loaded: &Loaded) -> Result<ShareParti
     Ok(partition)
 }
 
-fn offset_reset_of(shares: &SharePartitions, loaded: &Loaded) -> OffsetReset {
+fn offset_reset_of(shares: &SharePartitions, loaded: &LoadedShare) -> OffsetReset {
     let image = shares.replicas.image();
     let reset = image.configs.value(&ConfigResource::group(loaded.key.group_id.as_str()), "share.auto.offset.reset");
     OffsetReset::parse(reset.unwrap_or("latest").trim())
 }
 
 /// Returns the offset at which a group begins if it has none yet.
-async fn initial_offset(shares: &SharePartitions, loaded: &Loaded, reset: OffsetReset) -> Result<i64, ShareError> {
+async fn initial_offset(shares: &SharePartitions, loaded: &LoadedShare, reset: OffsetReset) -> Result<i64, ShareError> {
     let log = loaded.partition.leader_log(-1)?;
     match reset {
         OffsetReset::Earliest => Ok(log.log_start_offset()),
@@ -526,7 +526,7 @@ async fn initial_offset(shares: &SharePartitions, loaded: &Loaded, reset: Offset
 }
 
 /// Sends a share partition's queued writes to the coordinator, one at a time.
-async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
+async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
     loop {
         let (writes, request) = {
             let mut inner = loaded.lock();
@@ -575,7 +575,7 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
 
 /// Releases records when their locks expire, as long as the share partition exists. It runs after
 /// the load and after each write, so it also finds the records that need dead letters.
-async fn expire_locks(shares: Weak<SharePartitions>, loaded: Weak<Loaded>, locks_changed: Arc<Notify>) {
+async fn expire_locks(shares: Weak<SharePartitions>, loaded: Weak<LoadedShare>, locks_changed: Arc<Notify>) {
     loop {
         let next = {
             let (Some(shares), Some(loaded)) = (shares.upgrade(), loaded.upgrade()) else { return };
@@ -614,7 +614,7 @@ impl Publisher for SharePartitions {
         let broker_id = self.replicas.broker_id();
         let topics_changed = delta.deleted_topics().next().is_some() || delta.changed_topics().next().is_some();
         if topics_changed && !self.loaded.lock().is_empty() {
-            let is_led = |it: &Loaded| {
+            let is_led = |it: &LoadedShare| {
                 let topic = image.topics.topic_by_id(it.key.topic_id);
                 topic.and_then(|topic| topic.partition(it.key.partition)).is_some_and(|partition| partition.leader == broker_id)
             };

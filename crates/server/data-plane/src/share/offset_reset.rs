@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strategies_are_read() {
+    fn reset_strategies_are_parsed() {
         for (text, strategy) in [
             ("earliest", OffsetReset::Earliest),
             ("latest", OffsetReset::Latest),

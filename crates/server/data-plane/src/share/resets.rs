@@ -12,10 +12,10 @@ use ottla_coordinator::share::{ReadState, ShareStateError, WriteState};
 use ottla_server_common::tasks::boxed;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::{Inner, Loaded, SharePartitions, State, TopicIdPartition};
+use super::{Inner, LoadedShare, SharePartitions, State, TopicIdPartition};
 
 /// How long a fetch waits for the coordinators. The checks go on after that.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state last persisted from a loaded share partition. The in-memory start offset is often
 /// ahead of it, because it advances only after a write.
@@ -38,7 +38,7 @@ impl Persisted {
 
 impl SharePartitions {
     /// Writes a state to the coordinator, and notes it for [`SharePartitions::is_outdated`].
-    pub(super) async fn persist(&self, loaded: &Loaded, state: &WriteState) -> Result<(), ShareStateError> {
+    pub(super) async fn persist(&self, loaded: &LoadedShare, state: &WriteState) -> Result<(), ShareStateError> {
         let start_offset = state.start_offset;
         loaded.lock().persisted.sent_start_offset = start_offset;
         self.persister.write(&loaded.key, state).await?;
@@ -49,7 +49,7 @@ impl SharePartitions {
 
     /// Drops stale cached state for the partitions that are new to a session.
     pub(crate) async fn drop_outdated(self: &Arc<Self>, group_id: &str, partitions: &[TopicIdPartition]) {
-        let check = |loaded: Arc<Loaded>| {
+        let check = |loaded: Arc<LoadedShare>| {
             let shares = Arc::clone(self);
             self.tasks.spawn(boxed(async move {
                 if shares.is_outdated(&loaded).await == Ok(true) {
@@ -58,7 +58,7 @@ impl SharePartitions {
             }))
         };
         let checks: Vec<_> = partitions.iter().filter_map(|&partition| self.find(group_id, partition)).map(check).collect();
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + CHECK_TIMEOUT;
         for check in checks {
             let _ = tokio::time::timeout_at(deadline, check).await;
         }
@@ -66,7 +66,7 @@ impl SharePartitions {
 
     /// Returns whether the coordinator has a state that this copy has neither read nor written. The
     /// epoch alone does not tell, because a group that is created again repeats its epochs.
-    pub(super) async fn is_outdated(&self, loaded: &Loaded) -> Result<bool, ShareStateError> {
+    pub(super) async fn is_outdated(&self, loaded: &LoadedShare) -> Result<bool, ShareStateError> {
         let before = match &*loaded.lock() {
             Inner { state: State::Active(_), persisted, .. } => *persisted,
             _ => return Ok(false),

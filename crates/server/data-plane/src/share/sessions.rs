@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_only_so_many_sessions() {
+    fn the_session_count_is_limited() {
         let it = ShareSessions::new(1);
         assert!(open(&it, 0, &[A], &[]).is_ok());
         assert!(open(&it, 0, &[A], &[]).is_ok(), "the same member again");
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subsequent_answer_holds_only_news() {
+    fn a_subsequent_response_has_only_changed_partitions() {
         let it = ShareSessions::new(1);
         open(&it, 0, &[A], &[]).expect("a session");
         open(&it, 1, &[B], &[]).expect("one more partition");
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_had_records_waits_its_turn() {
+    fn a_partition_that_returned_records_moves_to_the_back() {
         let it = ShareSessions::new(1);
         open(&it, 0, &[A, B], &[]).expect("a session");
         it.select(&key("m"), 1, &[(A, true, false), (B, false, false)]).expect("selected");

@@ -39,7 +39,7 @@ pub struct MetadataDelta {
     pub(super) acls: bool,
     pub(super) scram: bool,
     pub(super) delegation_tokens: bool,
-    pub(crate) doubtful_elections: BTreeMap<(Uuid, i32), i32>,
+    pub(crate) possibly_unclean_elections: BTreeMap<(Uuid, i32), i32>,
 }
 
 impl MetadataDelta {
@@ -59,7 +59,7 @@ impl MetadataDelta {
             acls: false,
             scram: false,
             delegation_tokens: false,
-            doubtful_elections: BTreeMap::new(),
+            possibly_unclean_elections: BTreeMap::new(),
         }
     }
 
@@ -75,7 +75,7 @@ impl MetadataDelta {
                 if let Some((before, after)) = known.and_then(|known| known.partition(index)).zip(topic.partition(index))
                     && before.leader_epoch != after.leader_epoch
                 {
-                    delta.doubtful_elections.insert((topic.id, index), after.leader_epoch);
+                    delta.possibly_unclean_elections.insert((topic.id, index), after.leader_epoch);
                 }
             }
             if changes.created || !changes.partitions.is_empty() {

@@ -154,8 +154,8 @@ impl MetadataDelta {
             return Err(ReplayError::UnknownPartition { record: "PartitionChangeRecord", topic, partition });
         };
         let changed = merge(partition, record)?;
-        if is_doubtful_election(partition, &changed) {
-            self.doubtful_elections.insert((record.topic_id, record.partition_id), changed.leader_epoch);
+        if is_maybe_unclean_election(partition, &changed) {
+            self.possibly_unclean_elections.insert((record.topic_id, record.partition_id), changed.leader_epoch);
         }
         self.put_partition(record.topic_id, record.partition_id, changed);
         Ok(())
@@ -409,7 +409,7 @@ fn recovery_state(record: &'static str, code: i8) -> Result<LeaderRecoveryState,
 }
 
 /// Returns whether a change begins a leader epoch that may lack committed records.
-fn is_doubtful_election(before: &PartitionRegistration, after: &PartitionRegistration) -> bool {
+fn is_maybe_unclean_election(before: &PartitionRegistration, after: &PartitionRegistration) -> bool {
     // A leader that returns may have lost the end of its log.
     let was_leaderless = !before.has_leader() || !after.has_leader();
     // Cancelling a reassignment puts an old replica into the ISR if only new ones are in sync.

@@ -46,7 +46,7 @@ enum Message {
 }
 
 #[derive(Debug, Clone)]
-enum Happening {
+enum SimEvent {
     Message {
         from: i32,
         to: i32,
@@ -94,7 +94,7 @@ impl Replica {
         Replica { key, log, snapshots, quorum_state: None, engine: None, fetches: 0, epoch: 0, high_watermark: 0, committed: 0 }
     }
 
-    fn tell_snapshots(&mut self) {
+    fn publish_snapshots(&mut self) {
         let snapshots = SnapshotRange { earliest: self.snapshots.first().copied(), latest: self.snapshots.last().copied() };
         if let Some(engine) = &mut self.engine {
             engine.set_snapshots(snapshots);
@@ -124,7 +124,7 @@ struct Sim {
     broken: Option<BrokenDisk>,
     now_ms: u64,
     /// By time, then in the order in which they were scheduled.
-    happenings: BTreeMap<(u64, u64), Happening>,
+    event_queue: BTreeMap<(u64, u64), SimEvent>,
     scheduled: u64,
     /// The first kraft.version and the first voters.
     first: (i16, VoterSet),
@@ -171,7 +171,7 @@ impl Sim {
             random,
             broken,
             now_ms: 0,
-            happenings: BTreeMap::new(),
+            event_queue: BTreeMap::new(),
             scheduled: 0,
             first: (kraft_version, voters),
             snapshot_voters: BTreeMap::new(),
@@ -188,16 +188,16 @@ impl Sim {
         };
         let ids: Vec<i32> = sim.replicas.keys().copied().collect();
         ids.into_iter().for_each(|id| sim.start(id));
-        sim.after(100, Happening::Write);
-        sim.after(2_000, Happening::Fault);
-        sim.after(3_000, Happening::Snapshot);
-        sim.after(4_000, Happening::ChangeVoters);
+        sim.after(100, SimEvent::Write);
+        sim.after(2_000, SimEvent::Fault);
+        sim.after(3_000, SimEvent::Snapshot);
+        sim.after(4_000, SimEvent::ChangeVoters);
         sim
     }
 
-    fn after(&mut self, delay_ms: u64, happening: Happening) {
+    fn after(&mut self, delay_ms: u64, happening: SimEvent) {
         self.scheduled += 1;
-        self.happenings.insert((self.now_ms + delay_ms, self.scheduled), happening);
+        self.event_queue.insert((self.now_ms + delay_ms, self.scheduled), happening);
     }
 
     /// Starts a replica's process from its disk.
@@ -214,11 +214,11 @@ impl Sim {
         engine.set_committed_offset(replica.committed);
         assert!(engine.epoch() >= replica.epoch, "the epoch of replica {id} decreased after a restart");
         (replica.engine, replica.high_watermark) = (Some(engine), 0);
-        replica.tell_snapshots();
+        replica.publish_snapshots();
         replica.fetches += 1;
         let number = replica.fetches;
-        self.after(1, Happening::Fetch { id, number });
-        self.carry_out(id, Vec::new());
+        self.after(1, SimEvent::Fetch { id, number });
+        self.execute_commands(id, Vec::new());
     }
 
     fn crash(&mut self, id: i32) {
@@ -244,7 +244,7 @@ impl Sim {
             return;
         }
         let delay_ms = if !self.is_healed && self.random.one_in(30) { self.random.below(4_000) } else { 1 + self.random.below(20) };
-        self.after(delay_ms, Happening::Message { from, to, message });
+        self.after(delay_ms, SimEvent::Message { from, to, message });
     }
 
     /// Passes an event to a running replica and executes the resulting commands.
@@ -252,11 +252,11 @@ impl Sim {
         let now_ms = self.now_ms;
         if let Some(engine) = self.replicas.get_mut(&id).and_then(|replica| replica.engine.as_mut()) {
             let commands = engine.handle(event, now_ms);
-            self.carry_out(id, commands);
+            self.execute_commands(id, commands);
         }
     }
 
-    fn carry_out(&mut self, id: i32, commands: Vec<Command>) {
+    fn execute_commands(&mut self, id: i32, commands: Vec<Command>) {
         let mut commands = VecDeque::from(commands);
         while let Some(command) = commands.pop_front() {
             let replica = self.replicas.get_mut(&id).expect("a replica");
@@ -266,20 +266,20 @@ impl Sim {
                 Command::Persist(state) => {
                     replica.quorum_state = Some(state);
                     let key = replica.key;
-                    self.one_vote_an_epoch(key, state);
+                    self.check_single_vote(key, state);
                     if !self.is_healed && self.random.one_in(8) {
                         // A crash right after persisting the quorum state is the critical case.
                         let delay_ms = self.random.below(20);
-                        self.after(delay_ms, Happening::Crash(id));
+                        self.after(delay_ms, SimEvent::Crash(id));
                     }
                 }
                 Command::AppendControl { epoch, records } => {
                     let batch = control_batch(replica.log.end_offset(), epoch, 0, &records).expect("a batch");
                     commands.extend(self.append(id, epoch, &batch));
                 }
-                Command::BecameLeader { epoch, .. } => self.one_leader_an_epoch(epoch, id),
+                Command::BecameLeader { epoch, .. } => self.check_single_leader(epoch, id),
                 Command::LostLeadership { .. } => {}
-                Command::HighWatermark(offset) => self.committed_records_stay(id, offset),
+                Command::HighWatermark(offset) => self.check_committed_records(id, offset),
                 Command::FetchSnapshot(snapshot) => {
                     if let Some(leader) = replica.engine.as_ref().and_then(Engine::leader_id) {
                         self.send(id, leader, Message::FetchSnapshot(snapshot));
@@ -308,7 +308,7 @@ impl Sim {
         replica.epoch = engine.epoch();
         if let Some(deadline_ms) = engine.next_deadline_ms() {
             let delay_ms = deadline_ms.saturating_sub(self.now_ms);
-            self.after(delay_ms, Happening::Tick(id));
+            self.after(delay_ms, SimEvent::Tick(id));
         }
     }
 
@@ -319,7 +319,7 @@ impl Sim {
         let log_end = LogEnd { last_epoch: epoch, end_offset: replica.log.end_offset() };
         let commands = replica.engine.as_mut().map(|engine| engine.handle(Event::Appended(log_end), self.now_ms));
         let delay_ms = if self.random.one_in(20) { self.random.below(2_000) } else { self.random.below(10) };
-        self.after(delay_ms, Happening::Flush(id));
+        self.after(delay_ms, SimEvent::Flush(id));
         commands.unwrap_or_default()
     }
 
@@ -335,13 +335,13 @@ impl Sim {
         match message {
             Message::Vote(asked) => {
                 let (answer, commands) = engine.vote(asked, now_ms);
-                self.carry_out(to, commands);
+                self.execute_commands(to, commands);
                 self.send(to, from, Message::VoteAnswered { epoch: asked.epoch, pre_vote: asked.pre_vote, answer });
             }
             Message::VoteAnswered { epoch, pre_vote, answer } => self.handle(to, Event::VoteAnswered { from, epoch, pre_vote, answer }),
             Message::Fetch(asked) => {
                 let (answer, commands) = engine.answer_fetch(asked, &*log, now_ms).expect("read");
-                self.carry_out(to, commands);
+                self.execute_commands(to, commands);
                 self.send(to, from, Message::FetchAnswered(asked, answer));
             }
             Message::FetchAnswered(asked, answer) => {
@@ -350,7 +350,7 @@ impl Sim {
                 let (error, epoch, leader_id) = (answer.error, answer.epoch, answer.leader_id);
                 let commands = engine.take_fetched(&asked, answer, log, now_ms).expect("nothing committed is cut off");
                 let (is_static, local) = (engine.voters().kraft_version() == 0, engine.local());
-                self.carry_out(to, commands);
+                self.execute_commands(to, commands);
                 if is_static && self.random.one_in(5) {
                     self.send(to, from, Message::Report(Voter { key: local, endpoints: Vec::new(), kraft_versions: KRAFT_VERSIONS }));
                 }
@@ -362,7 +362,7 @@ impl Sim {
                     }
                 }
                 let delay_ms = self.random.below(60);
-                self.after(delay_ms, Happening::Fetch { id: to, number });
+                self.after(delay_ms, SimEvent::Fetch { id: to, number });
             }
             Message::FetchSnapshot(id) => {
                 if snapshots.contains(&id) {
@@ -375,7 +375,7 @@ impl Sim {
                 if log.start_offset() == id.end_offset && !snapshots.contains(&id) {
                     *snapshots = vec![id];
                 }
-                self.carry_out(to, commands);
+                self.execute_commands(to, commands);
             }
             Message::Report(voter) => {
                 // The sender may be an observer, and the receiver may not lead.
@@ -409,7 +409,7 @@ impl Sim {
         replica.fetches += 1;
         let number = replica.fetches;
         // Retry if no response arrives in time.
-        self.after(500, Happening::Fetch { id, number });
+        self.after(500, SimEvent::Fetch { id, number });
         let others: Vec<i32> = self.replicas.keys().copied().filter(|&other| other != id).collect();
         let any = others[self.random.below(others.len() as u64) as usize];
         match target {
@@ -433,7 +433,7 @@ impl Sim {
             let values = (0..1 + self.random.below(3)).map(|_| Bytes::copy_from_slice(&self.written.to_be_bytes())).collect::<Vec<_>>();
             let batch = data_batch(end_offset, epoch, 0, values).expect("a batch");
             let commands = self.append(id, epoch, &batch);
-            self.carry_out(id, commands);
+            self.execute_commands(id, commands);
         }
     }
 
@@ -453,7 +453,7 @@ impl Sim {
                 replica.snapshots = vec![snapshot];
                 replica.log.delete_before(snapshot.end_offset).expect("deleted");
             }
-            replica.tell_snapshots();
+            replica.publish_snapshots();
         }
     }
 
@@ -464,10 +464,10 @@ impl Sim {
             let engine = self.replicas.get_mut(&id).and_then(|replica| replica.engine.as_mut());
             let Some(Ok(commands)) = engine.map(Engine::upgrade_kraft_version) else { continue };
             self.upgrades += 1;
-            self.carry_out(id, commands);
+            self.execute_commands(id, commands);
             if self.random.one_in(2) {
                 let delay_ms = self.random.below(40);
-                self.after(delay_ms, Happening::Crash(id));
+                self.after(delay_ms, SimEvent::Crash(id));
             }
         }
     }
@@ -499,7 +499,7 @@ impl Sim {
             let engine = self.replicas.get_mut(&id).and_then(|replica| replica.engine.as_mut());
             if let Some(Ok((_, commands))) = engine.map(|engine| engine.change_voters(change, now_ms)) {
                 self.changes += 1;
-                self.carry_out(id, commands);
+                self.execute_commands(id, commands);
             }
         }
     }
@@ -511,7 +511,7 @@ impl Sim {
             0..=2 => {
                 self.crash(id);
                 let delay_ms = self.random.below(5_000);
-                self.after(delay_ms, Happening::Restart(id));
+                self.after(delay_ms, SimEvent::Restart(id));
             }
             // Isolate one replica, in one direction or both.
             3 | 4 => {
@@ -538,60 +538,60 @@ impl Sim {
                 self.crash(id);
                 let key = ReplicaKey { id, directory_id: Uuid::from_u128(900) };
                 self.replicas.insert(id, Replica::new(key));
-                self.after(10, Happening::Restart(id));
+                self.after(10, SimEvent::Restart(id));
             }
             _ => self.cut.clear(),
         }
         let delay_ms = 200 + self.random.below(6_000);
-        self.after(delay_ms, Happening::Fault);
+        self.after(delay_ms, SimEvent::Fault);
     }
 
     fn run_until(&mut self, end_ms: u64, is_done: impl Fn(&Sim) -> bool) {
-        while self.happenings.first_key_value().is_some_and(|((at_ms, _), _)| *at_ms <= end_ms) && !is_done(self) {
-            let Some(((at_ms, _), happening)) = self.happenings.pop_first() else { return };
+        while self.event_queue.first_key_value().is_some_and(|((at_ms, _), _)| *at_ms <= end_ms) && !is_done(self) {
+            let Some(((at_ms, _), happening)) = self.event_queue.pop_first() else { return };
             self.now_ms = at_ms;
             match happening {
-                Happening::Message { from, to, message } => self.receive(from, to, message),
-                Happening::Tick(id) => {
+                SimEvent::Message { from, to, message } => self.receive(from, to, message),
+                SimEvent::Tick(id) => {
                     let is_due = |engine: &Engine| engine.next_deadline_ms().is_none_or(|deadline_ms| deadline_ms <= at_ms);
                     if self.replicas.get(&id).and_then(|replica| replica.engine.as_ref()).is_some_and(is_due) {
                         self.handle(id, Event::Tick);
                     }
                 }
-                Happening::Fetch { id, number } => self.fetch(id, number),
-                Happening::Flush(id) => {
+                SimEvent::Fetch { id, number } => self.fetch(id, number),
+                SimEvent::Flush(id) => {
                     if let Some(replica) = self.replicas.get_mut(&id).filter(|replica| replica.engine.is_some()) {
                         replica.log.flush().expect("flushed");
                         let end_offset = replica.log.end_offset();
                         self.handle(id, Event::Flushed { end_offset });
                     }
                 }
-                Happening::Write => {
+                SimEvent::Write => {
                     self.write();
                     let delay_ms = 20 + self.random.below(400);
-                    self.after(delay_ms, Happening::Write);
+                    self.after(delay_ms, SimEvent::Write);
                 }
-                Happening::Snapshot => {
+                SimEvent::Snapshot => {
                     self.take_snapshot();
                     let delay_ms = self.random.below(4_000);
-                    self.after(delay_ms, Happening::Snapshot);
+                    self.after(delay_ms, SimEvent::Snapshot);
                 }
-                Happening::ChangeVoters if self.is_healed => {}
-                Happening::ChangeVoters => {
+                SimEvent::ChangeVoters if self.is_healed => {}
+                SimEvent::ChangeVoters => {
                     self.upgrade();
                     self.change_voters();
                     let delay_ms = self.random.below(5_000);
-                    self.after(delay_ms, Happening::ChangeVoters);
+                    self.after(delay_ms, SimEvent::ChangeVoters);
                 }
-                Happening::Fault if self.is_healed => {}
-                Happening::Fault => self.fault(),
-                Happening::Crash(_) if self.is_healed => {}
-                Happening::Crash(id) => {
+                SimEvent::Fault if self.is_healed => {}
+                SimEvent::Fault => self.fault(),
+                SimEvent::Crash(_) if self.is_healed => {}
+                SimEvent::Crash(id) => {
                     self.crash(id);
                     let delay_ms = self.random.below(30);
-                    self.after(delay_ms, Happening::Restart(id));
+                    self.after(delay_ms, SimEvent::Restart(id));
                 }
-                Happening::Restart(id) => {
+                SimEvent::Restart(id) => {
                     if self.replicas.get(&id).is_some_and(|replica| replica.engine.is_none()) {
                         self.start(id);
                     }
@@ -618,12 +618,12 @@ impl Sim {
             })
     }
 
-    fn one_leader_an_epoch(&mut self, epoch: i32, id: i32) {
+    fn check_single_leader(&mut self, epoch: i32, id: i32) {
         let first = *self.leaders.entry(epoch).or_insert(id);
         assert_eq!(first, id, "two leaders of epoch {epoch}");
     }
 
-    fn one_vote_an_epoch(&mut self, key: ReplicaKey, state: QuorumState) {
+    fn check_single_vote(&mut self, key: ReplicaKey, state: QuorumState) {
         if let Some(voted) = state.voted {
             let first = *self.votes.entry((key, state.epoch)).or_insert(voted);
             assert_eq!(first, voted, "{key:?} voted twice in epoch {}", state.epoch);
@@ -631,7 +631,7 @@ impl Sim {
     }
 
     /// Checks that committed batches never differ or change, and are durable on a majority.
-    fn committed_records_stay(&mut self, id: i32, high_watermark: i64) {
+    fn check_committed_records(&mut self, id: i32, high_watermark: i64) {
         let replica = self.replicas.get_mut(&id).expect("a replica");
         let known = std::mem::replace(&mut replica.high_watermark, high_watermark);
         assert!(high_watermark > known, "the high watermark of replica {id} went from {known} to {high_watermark}");
@@ -703,7 +703,7 @@ fn an_upgrade_is_lost_and_repeated_in_the_histories() {
 
 /// Shows that the invariant checks can fail.
 #[test]
-fn a_disk_that_breaks_its_promise_is_found_in_random_histories() {
+fn durability_violations_are_detected_in_random_histories() {
     for broken in [BrokenDisk::ForgetsVotes, BrokenDisk::LosesSyncedRecords] {
         let is_found = |seed| std::panic::catch_unwind(|| play(seed, 1, Some(broken))).is_err();
         assert!((0..40 * HISTORIES).any(is_found), "{broken:?} makes no difference");

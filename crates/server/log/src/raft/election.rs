@@ -64,7 +64,7 @@ impl Engine {
             return (self.vote_answer(ErrorCode::InvalidVoterKey, false), commands);
         }
         let is_up_to_date = log_end >= self.log_end;
-        let granted = if pre_vote { is_up_to_date && self.supports_others(now_ms) } else { self.may_vote_for(candidate, is_up_to_date) };
+        let granted = if pre_vote { is_up_to_date && self.grants_pre_votes(now_ms) } else { self.may_vote_for(candidate, is_up_to_date) };
         if granted && !pre_vote {
             self.note_vote(candidate, now_ms, &mut commands);
         }
@@ -79,7 +79,7 @@ impl Engine {
     ///
     /// Differs: Kafka's observers never time out a leader that has responded once. But if the
     /// leader died right after making an observer a voter, an election may need that vote.
-    fn supports_others(&self, now_ms: u64) -> bool {
+    fn grants_pre_votes(&self, now_ms: u64) -> bool {
         match &self.state {
             EpochState::Leader(_) => false,
             EpochState::Follower { has_fetched, fetch_deadline_ms, .. } => !has_fetched || now_ms >= *fetch_deadline_ms,
@@ -128,7 +128,7 @@ impl Engine {
             return;
         }
         // Ignore responses to requests of an earlier epoch.
-        if self.is_answered_elsewhere(answer.error, answer.leader_id, answer.epoch, now_ms, commands) || epoch != self.epoch {
+        if self.handle_common_response(answer.error, answer.leader_id, answer.epoch, now_ms, commands) || epoch != self.epoch {
             return;
         }
         let voters = self.voter_set();
@@ -144,14 +144,14 @@ impl Engine {
         if ballot.is_won(voters.len()) {
             if pre_vote { self.become_candidate(now_ms, commands) } else { self.become_leader(now_ms, commands) }
         } else if ballot.is_lost(voters.len()) && pre_vote {
-            self.give_up_standing(now_ms, commands);
+            self.abandon_pre_vote(now_ms, commands);
         }
         // A losing candidate waits for its timeout, so that another can be elected.
     }
 
     /// Adopts the epoch and leader from a response. Returns true if the rest of it must be ignored,
     /// because it is an error or because it or its request is stale.
-    pub(super) fn is_answered_elsewhere(
+    pub(super) fn handle_common_response(
         &mut self,
         error: ErrorCode,
         leader_id: Option<i32>,
@@ -222,13 +222,13 @@ impl Engine {
     /// reject a pre-vote while the leader responds to them.
     pub(super) fn leader_ended(&mut self, ended_id: i32, ended_epoch: i32, now_ms: u64) {
         let is_gone = matches!(&self.state, EpochState::Follower { leader_id, .. } if *leader_id == ended_id);
-        if !is_gone || ended_epoch != self.epoch || self.hurried_epoch == self.epoch {
+        if !is_gone || ended_epoch != self.epoch || self.early_election_epoch == self.epoch {
             return;
         }
-        self.hurried_epoch = self.epoch;
-        let turn_ms = self.turn_ms(Some(ended_id), now_ms);
+        self.early_election_epoch = self.epoch;
+        let early_election_ms = self.early_election_ms(Some(ended_id), now_ms);
         if let EpochState::Follower { fetch_deadline_ms, has_fetched, .. } = &mut self.state {
-            (*fetch_deadline_ms, *has_fetched) = ((*fetch_deadline_ms).min(turn_ms), false);
+            (*fetch_deadline_ms, *has_fetched) = ((*fetch_deadline_ms).min(early_election_ms), false);
         }
     }
 
@@ -251,7 +251,7 @@ impl Engine {
     /// Records that a voter knows no leader. A majority of those triggers an early election.
     pub(super) fn no_leader_known_to(&mut self, voter_id: i32, epoch: i32, now_ms: u64) {
         let voters = self.voter_set();
-        if epoch != self.epoch || voters.get(voter_id).is_none() || !self.is_voter() || self.hurried_epoch == self.epoch {
+        if epoch != self.epoch || voters.get(voter_id).is_none() || !self.is_voter() || self.early_election_epoch == self.epoch {
             return;
         }
         if self.leaderless.0 != epoch {
@@ -261,15 +261,15 @@ impl Engine {
         if self.leaderless.1.len() + 1 < voters.majority() {
             return;
         }
-        let turn_ms = self.turn_ms(None, now_ms);
+        let early_election_ms = self.early_election_ms(None, now_ms);
         if let EpochState::Unattached { leader_id: None, voted: None, election_deadline_ms } = &mut self.state {
-            *election_deadline_ms = (*election_deadline_ms).min(turn_ms);
-            self.hurried_epoch = epoch;
+            *election_deadline_ms = (*election_deadline_ms).min(early_election_ms);
+            self.early_election_epoch = epoch;
         }
     }
 
     /// Returns when this voter may start an early election, staggered to avoid split votes.
-    fn turn_ms(&self, ended_id: Option<i32>, now_ms: u64) -> u64 {
+    fn early_election_ms(&self, ended_id: Option<i32>, now_ms: u64) -> u64 {
         let voters = self.voter_set();
         let before = voters.iter().filter(|voter| Some(voter.key.id) != ended_id && voter.key.id < self.options.local.id).count();
         now_ms + before as u64 * SUCCESSION_STEP_MS
@@ -293,7 +293,7 @@ impl Engine {
     }
 
     /// After a lost or timed-out pre-vote, returns to the known leader or becomes unattached.
-    pub(super) fn give_up_standing(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
+    pub(super) fn abandon_pre_vote(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
         let voters = self.voter_set().len();
         let EpochState::Prospective { leader_id, voted, ballot, election_deadline_ms } = &self.state else { return };
         let (leader_id, voted, is_lost, deadline_ms) = (*leader_id, *voted, ballot.is_lost(voters), *election_deadline_ms);
@@ -346,7 +346,7 @@ impl Engine {
         commands.push(Command::AppendControl { epoch: self.epoch, records });
         commands.push(Command::BecameLeader { epoch: self.epoch, epoch_start_offset });
         if !self.is_only_voter() {
-            self.lead_on(now_ms, commands);
+            self.tick_as_leader(now_ms, commands);
         }
     }
 

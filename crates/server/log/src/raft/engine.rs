@@ -137,7 +137,7 @@ pub struct Engine {
     /// The leader that lacks committed records, and its epoch. This replica does not follow it.
     pub(super) refused_leader: Option<(i32, i32)>,
     /// The last epoch with an early election, which is scheduled at most once per epoch.
-    pub(super) hurried_epoch: i32,
+    pub(super) early_election_epoch: i32,
     /// An epoch, and the voters that reported knowing no leader in it.
     pub(super) leaderless: (i32, BTreeSet<i32>),
     /// Whether this replica has had no [`Event::Tick`] yet.
@@ -190,7 +190,7 @@ impl Engine {
             high_watermark: None,
             committed: 0,
             refused_leader: None,
-            hurried_epoch: -1,
+            early_election_epoch: -1,
             leaderless: (epoch, BTreeSet::new()),
             is_starting: true,
             random,
@@ -354,7 +354,7 @@ impl Engine {
                 }
             }
             Event::AnnouncementAnswered { error, epoch, leader_id } => {
-                self.is_answered_elsewhere(error, leader_id, epoch, now_ms, &mut commands);
+                self.handle_common_response(error, leader_id, epoch, now_ms, &mut commands);
             }
             Event::Resign => {
                 if self.is_leader() {
@@ -384,8 +384,8 @@ impl Engine {
         }
         match &self.state {
             EpochState::Leader(_) if self.was_removed() => self.resign(now_ms, commands),
-            EpochState::Leader(_) => self.lead_on(now_ms, commands),
-            EpochState::Prospective { .. } => self.give_up_standing(now_ms, commands),
+            EpochState::Leader(_) => self.tick_as_leader(now_ms, commands),
+            EpochState::Prospective { .. } => self.abandon_pre_vote(now_ms, commands),
             // Bump the epoch, so that others stop treating this node as the leader.
             EpochState::Resigned { .. } => self.become_unattached(self.epoch + 1, now_ms, commands),
             EpochState::Unattached { .. } | EpochState::Follower { .. } | EpochState::Candidate { .. } => {
@@ -395,7 +395,7 @@ impl Engine {
     }
 
     /// Resigns unless a majority fetches, and resends BeginQuorumEpoch to silent voters.
-    pub(super) fn lead_on(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
+    pub(super) fn tick_as_leader(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
         let (voters, local) = (self.voter_set(), self.options.local);
         let EpochState::Leader(leadership) = &self.state else { return };
         if now_ms >= self.check_quorum_deadline_ms(leadership) {

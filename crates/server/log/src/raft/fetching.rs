@@ -81,7 +81,7 @@ impl Engine {
     ) -> Result<(FetchAnswer, Vec<Command>), RaftLogError> {
         let mut commands = Vec::new();
         let is_illegal = asked.fetch_offset < 0 || asked.last_fetched_epoch < 0 || asked.last_fetched_epoch > asked.epoch;
-        let error = if is_illegal { ErrorCode::InvalidRequest } else { self.refusal_as_leader(asked.epoch, asked.from) };
+        let error = if is_illegal { ErrorCode::InvalidRequest } else { self.leader_only_error(asked.epoch, asked.from) };
         let mut content = FetchedContent::Records(Bytes::new());
         if error == ErrorCode::None {
             content = match self.difference(asked, log) {
@@ -98,7 +98,7 @@ impl Engine {
     }
 
     /// Returns the error code for a request that only the leader of `epoch` may serve.
-    fn refusal_as_leader(&self, epoch: i32, from: ReplicaKey) -> ErrorCode {
+    fn leader_only_error(&self, epoch: i32, from: ReplicaKey) -> ErrorCode {
         match epoch.cmp(&self.epoch) {
             Ordering::Less => ErrorCode::FencedLeaderEpoch,
             Ordering::Greater => ErrorCode::UnknownLeaderEpoch,
@@ -109,7 +109,7 @@ impl Engine {
 
     /// Validates a FetchSnapshot request. Only the leader serves it, and counts it as contact.
     pub fn answer_snapshot_fetch(&mut self, epoch: i32, from: ReplicaKey, now_ms: u64) -> ErrorCode {
-        let refusal = self.refusal_as_leader(epoch, from);
+        let refusal = self.leader_only_error(epoch, from);
         if let (EpochState::Leader(leadership), Some(voters), ErrorCode::None) = (&mut self.state, self.voters.latest(), refusal) {
             leadership.heard_from(voters, from, now_ms);
         }
@@ -138,7 +138,7 @@ impl Engine {
         now_ms: u64,
     ) -> Result<Vec<Command>, FetchError> {
         let mut commands = Vec::new();
-        if self.is_answered_elsewhere(answer.error, answer.leader_id, answer.epoch, now_ms, &mut commands)
+        if self.handle_common_response(answer.error, answer.leader_id, answer.epoch, now_ms, &mut commands)
             || !matches!(self.state, EpochState::Follower { .. })
         {
             return Ok(commands);

@@ -106,7 +106,7 @@ impl Leadership {
 
     /// Returns the replicas that fetch and have no vote.
     pub fn observers<'a>(&'a self, voters: &'a VoterSet, now_ms: u64) -> impl Iterator<Item = (ReplicaKey, Progress)> + 'a {
-        let is_observer = move |(key, progress): &(&ReplicaKey, &Progress)| !voters.contains(**key) && !is_gone(progress, now_ms);
+        let is_observer = move |(key, progress): &(&ReplicaKey, &Progress)| !voters.contains(**key) && !is_expired(progress, now_ms);
         self.progress.iter().filter(is_observer).map(|(&key, &progress)| (key, progress))
     }
 
@@ -115,7 +115,7 @@ impl Leadership {
     /// Returns `None` until that majority has reached the current epoch (Raft §5.4.2).
     pub fn majority_offset(&self, voters: &VoterSet, local: ReplicaKey, flushed: i64) -> Option<i64> {
         let mut offsets: Vec<Option<i64>> =
-            voters.iter().map(|voter| if is_of(voter, local) { Some(flushed) } else { self.progress(voter.key).end_offset }).collect();
+            voters.iter().map(|voter| if is_same_replica(voter, local) { Some(flushed) } else { self.progress(voter.key).end_offset }).collect();
         offsets.sort_unstable_by(|a, b| b.cmp(a));
         let offset = offsets.get(voters.majority().saturating_sub(1)).copied().flatten()?;
         (offset > self.epoch_start_offset).then_some(offset)
@@ -125,7 +125,7 @@ impl Leadership {
     pub fn majority_contact_ms(&self, voters: &VoterSet, local: ReplicaKey, now_ms: u64) -> u64 {
         let mut contacts: Vec<u64> = voters
             .iter()
-            .map(|voter| if is_of(voter, local) { now_ms } else { self.progress(voter.key).last_fetch_ms.unwrap_or(self.since_ms) })
+            .map(|voter| if is_same_replica(voter, local) { now_ms } else { self.progress(voter.key).last_fetch_ms.unwrap_or(self.since_ms) })
             .collect();
         contacts.sort_unstable_by(|a, b| b.cmp(a));
         contacts.get(voters.majority().saturating_sub(1)).copied().unwrap_or(now_ms)
@@ -147,15 +147,15 @@ impl Leadership {
 
     /// Forgets observers that stopped fetching long ago.
     pub fn forget_observers(&mut self, voters: &VoterSet, now_ms: u64) {
-        self.progress.retain(|&key, progress| voters.contains(key) || !is_gone(progress, now_ms));
+        self.progress.retain(|&key, progress| voters.contains(key) || !is_expired(progress, now_ms));
     }
 }
 
-fn is_gone(progress: &Progress, now_ms: u64) -> bool {
+fn is_expired(progress: &Progress, now_ms: u64) -> bool {
     progress.last_fetch_ms.is_none_or(|at| now_ms.saturating_sub(at) >= OBSERVER_SESSION_TIMEOUT_MS)
 }
 
-fn is_of(voter: &Voter, replica: ReplicaKey) -> bool {
+fn is_same_replica(voter: &Voter, replica: ReplicaKey) -> bool {
     voter.key.matches(replica)
 }
 
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_log_succeeds_first() {
+    fn successors_are_sorted_by_log_end_offset() {
         let voters = voters();
         let mut leadership = Leadership::new(0, BTreeSet::new(), 0);
         leadership.fetched(&voters, key(3, 10), 3, 8, 5);

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn a_malformed_file_is_rejected() {
         for text in ["", "{}", r#"{"data_version":2}"#, r#"{"data_version":1,"leaderEpoch":"x","votedId":-1,"leaderId":1}"#] {
             assert!(QuorumState::parse(text).is_err(), "{text}");
         }

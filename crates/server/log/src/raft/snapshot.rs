@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_kafkas_bytes() {
+    fn written_bytes_match_kafka() {
         let golden = Snapshot::parse(&bytes(GOLDEN)).expect("parsed");
         let written = golden.to_bytes(0, 0x01a2_05ab_7914).expect("written");
         // The footer was written 6 ms later; up to it all bytes agree.
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn old_and_large_snapshots_go_but_the_newest_stays() {
+    fn retention_keeps_the_newest_snapshot() {
         let stored = |end_offset, last_timestamp_ms| StoredSnapshot {
             id: SnapshotId { end_offset, epoch: 1 },
             size_bytes: 60 << 20,

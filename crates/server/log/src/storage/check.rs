@@ -27,7 +27,7 @@ use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchView, Decompress
 
 use super::bad_blocks;
 use super::checkpoint;
-use super::cut_records::CutRecords;
+use super::truncated_records::TruncatedRecords;
 use super::errors::StorageError;
 use super::fs;
 use super::inspect::{InspectError, LogBatch, LogBatches, LogFile, snapshot_producers};
@@ -37,7 +37,7 @@ use super::meta_properties::{META_PROPERTIES, MetaProperties};
 use super::partition_metadata::{self, PARTITION_METADATA};
 use super::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker, segment_path};
 use super::unsynced_tail::UnsyncedTail;
-use indexes::{IndexWalk, TimeIndexWalk, txn_index_problem};
+use indexes::{IndexChecker, TimeIndexChecker, txn_index_problem};
 pub use repair::{repair, repair_checkpoints, set_aside};
 #[doc(hidden)]
 pub use restore::restore;
@@ -146,7 +146,7 @@ pub struct Checker<'a> {
 
 /// The state accumulated while scanning one log.
 #[derive(Default)]
-struct Walk {
+struct LogScan {
     /// The base offset of the log's first segment.
     first_base: i64,
     log_start_offset: i64,
@@ -207,7 +207,7 @@ impl<'a> Checker<'a> {
         let cleaned_to = self.offsets(dir, checkpoint::CLEANER_OFFSET_CHECKPOINT);
         let before = self.logs.len();
         for path in paths.iter().filter(|path| fs::is_dir(path)) {
-            if let Some(topic_partition) = CutRecords::partition_of(path) {
+            if let Some(topic_partition) = TruncatedRecords::partition_of(path) {
                 self.cut_records_found(path, &topic_partition);
             }
             let Some(topic_partition) = parse_topic_partition_name(path) else { continue };
@@ -263,9 +263,9 @@ impl<'a> Checker<'a> {
     }
 
     fn cut_records_found(&mut self, stray: &Path, topic_partition: &TopicPartition) {
-        let problem = CutRecords::read(stray).map_or_else(
+        let problem = TruncatedRecords::read(stray).map_or_else(
             |error| error.to_string(),
-            |CutRecords { first_offset, high_watermark, .. }| {
+            |TruncatedRecords { first_offset, high_watermark, .. }| {
                 format!(
                     "the committed offsets {first_offset} to {} of {topic_partition} were cut, because a new leader lacked them. To have them \
                      back, make this broker the only replica, stop it, and run this check with --restore {}. To accept the loss, delete the directory",
@@ -333,7 +333,7 @@ impl<'a> Checker<'a> {
             self.found(path, None, "an index without its log", Repair::Lossless("it is removed"));
         }
         let first_base = bases.first().copied().unwrap_or(checkpointed_start);
-        let mut walk = Walk { first_base, log_start_offset: checkpointed_start, next_offset: first_base, unsynced_tail, ..Walk::default() };
+        let mut walk = LogScan { first_base, log_start_offset: checkpointed_start, next_offset: first_base, unsynced_tail, ..LogScan::default() };
         let (mut is_damaged, mut is_unreadable) = (false, false);
         for (n, &base) in bases.iter().enumerate() {
             self.counts.segments += 1;
@@ -419,7 +419,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Reads a segment. Returns false if recovery would truncate the log in it.
-    fn check_segment(&mut self, dir: &Path, base: i64, later: &[i64], walk: &mut Walk) -> Result<bool, StorageError> {
+    fn check_segment(&mut self, dir: &Path, base: i64, later: &[i64], walk: &mut LogScan) -> Result<bool, StorageError> {
         let path = segment_path(dir, base, LOG_SUFFIX, "");
         let log = LogFile::open(&path)?;
         if base < walk.next_offset || (base > walk.next_offset && walk.unsynced_tail.covers(base)) {
@@ -431,8 +431,8 @@ impl<'a> Checker<'a> {
         }
         walk.gap_before(base, &path, 0);
         let mut batches = log.batches(0, u64::MAX);
-        let mut offset_index = IndexWalk::open(dir, base);
-        let mut time_index = TimeIndexWalk::open(dir, base);
+        let mut offset_index = IndexChecker::open(dir, base);
+        let mut time_index = TimeIndexChecker::open(dir, base);
         let mut markers = AbortMarkers::new();
         let mut segment_next = base;
         let mut before = None;
@@ -531,7 +531,7 @@ impl<'a> Checker<'a> {
 
     /// Compares the leader epoch file with the batches from the log start offset on. Returns
     /// whether the file is wrong.
-    fn check_epochs(&mut self, dir: &Path, walk: &Walk, log_start_offset: i64) -> bool {
+    fn check_epochs(&mut self, dir: &Path, walk: &LogScan, log_start_offset: i64) -> bool {
         let path = dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT);
         let repair = Repair::Lossless("it is rebuilt from the log");
         let entries = match checkpoint::read_epochs(&path) {
@@ -564,7 +564,7 @@ impl<'a> Checker<'a> {
     }
 }
 
-impl Walk {
+impl LogScan {
     /// Returns the entries of the epoch file that begin before the first segment, if they are in order.
     fn remote_epochs(&self, dir: &Path) -> Vec<(i32, i64)> {
         // The check has reported a file that cannot be read.

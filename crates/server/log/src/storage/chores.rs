@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_is_taken_once() {
+    fn taking_a_flag_clears_it() {
         let chores = Chores::default();
         chores.note_high_watermark();
         chores.note_high_watermark();

@@ -100,7 +100,7 @@ pub(super) enum CleanError {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Round {
+pub(super) struct RoundResult {
     /// Everything below this offset is clean now.
     pub(super) end_offset: i64,
     pub(super) counts: Counts,
@@ -121,7 +121,7 @@ pub(super) struct Cleaner<'a> {
 
 impl Cleaner<'_> {
     /// Cleans a log in one round. The caller holds [`state::Running`].
-    pub(super) fn clean(&self, log: &Log, cleanable: &Cleanable) -> Result<Round, CleanError> {
+    pub(super) fn clean(&self, log: &Log, cleanable: &Cleanable) -> Result<RoundResult, CleanError> {
         match self.run(log, cleanable) {
             // A segment that was truncated or deleted during the read looks torn.
             Err(_) if self.is_aborted(log) => Err(CleanError::Aborted),
@@ -129,7 +129,7 @@ impl Cleaner<'_> {
         }
     }
 
-    fn run(&self, log: &Log, cleanable: &Cleanable) -> Result<Round, CleanError> {
+    fn run(&self, log: &Log, cleanable: &Cleanable) -> Result<RoundResult, CleanError> {
         let truncations = log.truncations();
         let segments = log.all_segments();
         let mut aborted = Vec::new();
@@ -140,7 +140,7 @@ impl Cleaner<'_> {
         let whole = |segment: &&Arc<Segment>| segment.base_offset() < cleanable.end_offset;
         let inactive: Vec<Arc<Segment>> = segments[..segments.len().saturating_sub(1)].iter().filter(whole).cloned().collect();
         inactive.iter().try_for_each(|segment| self.verify(log, segment))?;
-        let mut round = Round { end_offset: cleanable.first_dirty_offset, ..Round::default() };
+        let mut round = RoundResult { end_offset: cleanable.first_dirty_offset, ..RoundResult::default() };
         let map = self.read_keys(log, &inactive, cleanable, Transactions::new(aborted.clone()), &mut round)?;
         if map.latest_offset() < cleanable.first_dirty_offset {
             return Ok(round);
@@ -228,7 +228,7 @@ impl Cleaner<'_> {
         segments: &[Arc<Segment>],
         cleanable: &Cleanable,
         mut transactions: Transactions,
-        round: &mut Round,
+        round: &mut RoundResult,
     ) -> Result<OffsetMap, CleanError> {
         let memory_bytes = self.config.dedupe_buffer_size_bytes / self.config.threads.max(1) as u64;
         let mut map = OffsetMap::new(memory_bytes, self.config.dedupe_buffer_load_factor);
@@ -244,7 +244,7 @@ impl Cleaner<'_> {
                     let header = batch.header();
                     round.map_bytes_read += batch.bytes().len() as u64;
                     if header.is_control() {
-                        transactions.is_marker_of_nothing(batch);
+                        transactions.is_discardable_marker(batch);
                     } else if !transactions.is_aborted(header) {
                         // Differs: a batch is taken completely or not at all, and the first one
                         // always, so that every round makes progress.

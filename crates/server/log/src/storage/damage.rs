@@ -30,17 +30,17 @@ use super::fs;
 pub mod report;
 
 /// The damage that this process has found in any file.
-static FOUND: LazyLock<watch::Sender<Discoveries>> = LazyLock::new(watch::Sender::default);
+static FOUND: LazyLock<watch::Sender<DamageStats>> = LazyLock::new(watch::Sender::default);
 
 #[derive(Default)]
-pub struct Discoveries {
+pub struct DamageStats {
     pub count: u64,
     /// The time (Unix ms) and the log message of the latest corruption.
     pub latest: Option<(i64, String)>,
 }
 
 /// Returns a channel that is notified whenever corruption is found.
-pub fn discoveries() -> watch::Receiver<Discoveries> {
+pub fn discoveries() -> watch::Receiver<DamageStats> {
     FOUND.subscribe()
 }
 
@@ -48,7 +48,7 @@ pub fn discoveries() -> watch::Receiver<Discoveries> {
 pub fn announce(path: &Path, position: u64, what: std::fmt::Arguments<'_>) {
     let text = format!("{} is damaged at byte {position} {what}", path.display());
     tracing::error!("{text}");
-    FOUND.send_modify(|found| *found = Discoveries { count: found.count + 1, latest: Some((SystemClock::new().now_ms(), text)) });
+    FOUND.send_modify(|found| *found = DamageStats { count: found.count + 1, latest: Some((SystemClock::new().now_ms(), text)) });
 }
 
 /// The remaining calls of [`age`] during which reads also verify recently written bytes.
@@ -78,12 +78,12 @@ pub struct Damage {
     pub offsets: Range<i64>,
     pub problem: String,
     pub(super) segment_base_offset: i64,
-    pub(super) spoils: Spoils,
+    pub(super) taints: TaintedState,
 }
 
 /// The derived state that is unreliable because it was rebuilt without the corrupt batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Spoils {
+pub(super) enum TaintedState {
     Nothing,
     /// The indexes or the state of the producers.
     State,
@@ -125,7 +125,7 @@ impl From<Damage> for StorageError {
 
 /// Creates the quarantine directory for the log in `dir`. It is nested in a stray directory, where
 /// Apache Kafka neither rejects nor reads it.
-pub(super) fn create_aside_dir(dir: &Path, topic_partition: &TopicPartition) -> Result<PathBuf, StorageError> {
+pub(super) fn create_quarantine_dir(dir: &Path, topic_partition: &TopicPartition) -> Result<PathBuf, StorageError> {
     let aside = dir.with_file_name(damaged_name(topic_partition)).join("damaged");
     fs::create_dir(&aside)?;
     aside.ancestors().skip(1).take(2).try_for_each(fs::sync_dir)?;
@@ -133,15 +133,15 @@ pub(super) fn create_aside_dir(dir: &Path, topic_partition: &TopicPartition) -> 
 }
 
 /// Returns `path`, with a number after it if something has that name already.
-pub(super) fn unused(path: &Path) -> PathBuf {
+pub(super) fn unique_path(path: &Path) -> PathBuf {
     let numbered = (2u64..).map(|n| fs::with_suffix(path, &format!(".{n}")));
     std::iter::once(path.to_owned()).chain(numbered).find(|path| !fs::exists(path)).unwrap_or_default()
 }
 
 /// Copies `bytes` of the file at `path` to `<aside>/<its name>.at-<position>`, durably.
-pub(super) fn set_aside(path: &Path, bytes: Range<u64>, aside: &Path) -> Result<(), StorageError> {
+pub(super) fn quarantine(path: &Path, bytes: Range<u64>, aside: &Path) -> Result<(), StorageError> {
     let name = aside.join(path.file_name().unwrap_or_default());
-    let to = unused(&fs::with_suffix(&name, &format!(".at-{}", bytes.start)));
+    let to = unique_path(&fs::with_suffix(&name, &format!(".at-{}", bytes.start)));
     let copy = || {
         fs::sync(&fs::copy_range(&fs::open(path)?, path, bytes, &to)?, &to)?;
         fs::sync_dir(aside)

@@ -65,7 +65,7 @@ impl Files {
 
     /// As [`Files::change`], for a change that must not fail on a full disk. A lost log start offset
     /// would bring records back, but the other files only save work, so they are removed then.
-    fn take_back(&mut self, dir: &Path, name: &'static str, change: impl FnOnce(&mut Entries)) -> Result<(), StorageError> {
+    fn change_or_remove(&mut self, dir: &Path, name: &'static str, change: impl FnOnce(&mut Entries)) -> Result<(), StorageError> {
         match self.change(dir, name, change) {
             Err(error) if error.is_full() && name != LOG_START_OFFSET_CHECKPOINT => {
                 self.texts.remove(name);
@@ -134,7 +134,7 @@ impl DirCheckpoints {
         let Some((dir, mut files)) = self.files_to_change() else { return Ok(()) };
         for name in names {
             if files.entry(dir, name, topic_partition)?.is_some_and(|entry| entry > offset) {
-                files.take_back(dir, name, |entries| entries.extend([(topic_partition.clone(), offset)]))?;
+                files.change_or_remove(dir, name, |entries| entries.extend([(topic_partition.clone(), offset)]))?;
             }
         }
         Ok(())
@@ -147,7 +147,7 @@ impl DirCheckpoints {
         let stays = |other: &TopicPartition| other != topic_partition && fs::exists(&dir.join(other.to_string()));
         for name in ALL {
             if files.entry(dir, name, topic_partition)?.is_some() {
-                files.take_back(dir, name, |entries| entries.retain(|other, _| stays(other)))?;
+                files.change_or_remove(dir, name, |entries| entries.retain(|other, _| stays(other)))?;
             }
         }
         Ok(())

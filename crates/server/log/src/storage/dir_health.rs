@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn want_of_space_is_no_failure_unless_a_sync_tells_of_it() {
+    fn a_full_disk_is_fatal_only_during_a_sync() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let health = DirHealth::default();
         let full = StorageError::new(dir.path(), std::io::ErrorKind::StorageFull.into());
@@ -162,7 +162,7 @@ mod tests {
         assert!(!health.is_online());
     }
     #[test]
-    fn a_full_disk_is_given_up_for_other_brokers() {
+    fn a_full_disk_goes_offline_if_other_brokers_can_take_over() {
         let health = DirHealth::default();
         let full = StorageError::new(Path::new("t-0"), std::io::ErrorKind::StorageFull.into());
         let _ = health.note_unless_full::<()>(Err(full));

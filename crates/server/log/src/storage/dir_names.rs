@@ -7,7 +7,7 @@ pub(super) const STRAY_DIR_SUFFIX: &str = "-stray";
 
 /// Returns a unique name for the directory of a partition that the cluster does not have.
 pub(super) fn stray_name(topic_partition: &TopicPartition) -> String {
-    set_aside_name(topic_partition, STRAY_DIR_SUFFIX)
+    unique_dir_name(topic_partition, STRAY_DIR_SUFFIX)
 }
 
 /// Returns the name of the directory for a partition's damaged bytes, which is always the same.
@@ -17,7 +17,7 @@ pub(super) fn damaged_name(topic_partition: &TopicPartition) -> String {
 
 /// Returns `<topic>-<partition>.<32 hex digits><suffix>`, with the topic shortened to fit a file
 /// name.
-pub(super) fn set_aside_name(topic_partition: &TopicPartition, suffix: &str) -> String {
+pub(super) fn unique_dir_name(topic_partition: &TopicPartition, suffix: &str) -> String {
     let mut random = Random::from_entropy();
     name(topic_partition, &format!("{:016x}{:016x}", random.next_u64(), random.next_u64()), suffix)
 }

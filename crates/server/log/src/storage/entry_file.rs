@@ -23,9 +23,9 @@ use super::fs;
 use super::open_files::LazyFile;
 
 /// The number of entries that stay in memory after they were written.
-const KEPT: usize = 256;
+const CACHED_ENTRIES: usize = 256;
 /// The number of unwritten entries that triggers a write.
-const WRITE_AT: usize = 512;
+const WRITE_THRESHOLD: usize = 512;
 
 pub(super) struct EntryFile<const SIZE: usize> {
     file: LazyFile,
@@ -183,7 +183,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
 
     pub(super) fn push(&mut self, entry: [u8; SIZE]) -> Result<(), StorageError> {
         self.cache.push(entry);
-        match self.len() - self.written >= WRITE_AT {
+        match self.len() - self.written >= WRITE_THRESHOLD {
             true => self.write_out_if_there_is_space(),
             false => Ok(()),
         }
@@ -237,8 +237,8 @@ impl<const SIZE: usize> EntryFile<SIZE> {
             fs::write_at(&*self.writable()?, self.path(), &bytes, position)?;
             self.written = self.len();
         }
-        if self.cache.len() > KEPT + WRITE_AT {
-            let dropped = self.cache.len() - KEPT;
+        if self.cache.len() > CACHED_ENTRIES + WRITE_THRESHOLD {
+            let dropped = self.cache.len() - CACHED_ENTRIES;
             self.cache.drain(..dropped);
             self.cached_from += dropped;
         }

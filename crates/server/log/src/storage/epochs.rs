@@ -25,7 +25,7 @@ pub(super) struct LeaderEpochs {
     is_unwritten: bool,
     /// The file has entries that begin where the log ended when it was loaded. They must be gone
     /// before records are appended there, or the records would be attributed to those epochs.
-    has_gone_entries: bool,
+    has_stale_entries: bool,
 }
 
 impl LeaderEpochs {
@@ -35,7 +35,7 @@ impl LeaderEpochs {
             entries: Vec::new(),
             path: dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT),
             is_unwritten: false,
-            has_gone_entries: false,
+            has_stale_entries: false,
         }
     }
 
@@ -48,7 +48,7 @@ impl LeaderEpochs {
     }
 
     pub(super) fn without_entries(&self) -> LeaderEpochs {
-        LeaderEpochs { path: self.path.clone(), entries: Vec::new(), is_unwritten: false, has_gone_entries: false }
+        LeaderEpochs { path: self.path.clone(), entries: Vec::new(), is_unwritten: false, has_stale_entries: false }
     }
 
     /// Adds the entries of `earlier` that begin before the first one here.
@@ -105,7 +105,7 @@ impl LeaderEpochs {
 
     /// Notes that `epoch` begins at `start_offset`, or continues there.
     pub(super) fn assign(&mut self, epoch: i32, start_offset: i64) {
-        self.is_unwritten |= epoch >= 0 && start_offset >= 0 && self.insert(epoch, start_offset) || self.has_gone_entries;
+        self.is_unwritten |= epoch >= 0 && start_offset >= 0 && self.insert(epoch, start_offset) || self.has_stale_entries;
     }
 
     /// As [`LeaderEpochs::assign`], but ignores an epoch that is not later than all before it. Used
@@ -123,7 +123,7 @@ impl LeaderEpochs {
 
     /// Notes that the file holds the content from [`LeaderEpochs::unwritten`].
     pub(super) fn written(&mut self) {
-        (self.is_unwritten, self.has_gone_entries) = (false, false);
+        (self.is_unwritten, self.has_stale_entries) = (false, false);
     }
 
     /// Returns the epoch of an offset, or None if the offset lies before the first entry.
@@ -160,7 +160,7 @@ impl LeaderEpochs {
         if self.latest().is_some_and(|(_, start)| start > log_end_offset) {
             return self.truncate_from_end(log_end_offset);
         }
-        self.has_gone_entries |= self.drop_from(log_end_offset);
+        self.has_stale_entries |= self.drop_from(log_end_offset);
         Ok(())
     }
 
@@ -184,11 +184,11 @@ impl LeaderEpochs {
         self.is_unwritten = true;
         // The write may fail on a full disk, because deleting records must work there. Loading
         // removes the same entries again.
-        self.write_news()
+        self.write_if_dirty()
     }
 
     /// Writes the file if it lacks an entry, and ignores a full disk.
-    pub(super) fn write_news(&mut self) -> Result<(), StorageError> {
+    pub(super) fn write_if_dirty(&mut self) -> Result<(), StorageError> {
         match self.is_unwritten.then(|| self.write()) {
             Some(Err(error)) if !error.is_full() => Err(error),
             _ => Ok(()),
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn conflicting_entries_give_way() {
+    fn conflicting_entries_are_replaced() {
         let (dir, mut epochs) = epochs(&[(2, 10), (4, 20)]);
         epochs.assign(4, 25);
         assert_eq!(epochs.entries(), [(2, 10), (4, 20)]);
@@ -248,9 +248,9 @@ mod tests {
     }
 
     #[test]
-    fn what_loading_drops_leaves_the_file_with_the_next_record() {
+    fn entries_dropped_on_load_leave_the_file_at_the_next_append() {
         let (dir, mut epochs) = epochs(&[(0, 0), (2, 2)]);
-        epochs.write_news().expect("written");
+        epochs.write_if_dirty().expect("written");
         epochs.end_at(2).expect("noted");
         assert_eq!(epochs.entries(), [(0, 0)]);
         assert_eq!(epochs.unwritten(), None);

@@ -34,7 +34,7 @@ pub struct HangLimits {
 
 /// The result of one check for hung calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sight {
+pub struct HangReport {
     /// A call is under way.
     pub has_call: bool,
     pub has_overdue_call: bool,
@@ -50,11 +50,11 @@ pub struct Sight {
 
 /// Watches the calls of all threads in some directories.
 pub struct HangWatch {
-    dirs: Vec<Watched>,
-    threads: Vec<Seen>,
+    dirs: Vec<WatchedDir>,
+    threads: Vec<BusyThread>,
 }
 
-struct Watched {
+struct WatchedDir {
     path: PathBuf,
     /// The path with symlinks resolved.
     real_path: PathBuf,
@@ -62,7 +62,7 @@ struct Watched {
 }
 
 /// A thread that was busy at the last check.
-struct Seen {
+struct BusyThread {
     thread: Arc<calls::Thread>,
     call: Age,
     step: Age,
@@ -83,22 +83,22 @@ impl Age {
 
 impl HangWatch {
     pub fn new(dirs: Vec<(PathBuf, Arc<DirHealth>)>) -> HangWatch {
-        let watched = |(path, health): (PathBuf, Arc<DirHealth>)| Watched { real_path: fs::real_path(&path), path, health };
+        let watched = |(path, health): (PathBuf, Arc<DirHealth>)| WatchedDir { real_path: fs::real_path(&path), path, health };
         HangWatch { dirs: dirs.into_iter().map(watched).collect(), threads: Vec::new() }
     }
 
     /// Checks all threads, `passed_ms` after the last check, and updates directory health.
-    pub fn look(&mut self, passed_ms: u64, limits: HangLimits) -> Sight {
+    pub fn look(&mut self, passed_ms: u64, limits: HangLimits) -> HangReport {
         let before = std::mem::take(&mut self.threads);
         for thread in calls::threads() {
             let (call, step) = (thread.calls.current(), thread.steps.current());
             if call.is_some() || step.is_some() {
                 let known = before.iter().find(|seen| Arc::ptr_eq(&seen.thread, &thread));
                 let (last_call, last_step) = known.map(|seen| (seen.call, seen.step)).unwrap_or_default();
-                self.threads.push(Seen { thread, call: last_call.next(call, passed_ms), step: last_step.next(step, passed_ms) });
+                self.threads.push(BusyThread { thread, call: last_call.next(call, passed_ms), step: last_step.next(step, passed_ms) });
             }
         }
-        let mut sight = Sight { has_call: self.threads.iter().any(|seen| seen.call.number.is_some()), ..Sight::default() };
+        let mut sight = HangReport { has_call: self.threads.iter().any(|seen| seen.call.number.is_some()), ..HangReport::default() };
         sight.steps_in_bulk_calls = self.threads.iter().filter(|seen| seen.step.number.is_some() && seen.thread.is_in_bulk_call()).count();
         let mut held_up_ms = vec![0; self.dirs.len()];
         for seen in self.threads.iter().filter(|seen| seen.call.ms >= OVERDUE_MS) {
@@ -115,7 +115,7 @@ impl HangWatch {
                 let error = StorageError::new(path, reason);
                 dir.health.give_up(&error);
                 let inner = self.dirs.iter().map(|other| other.path.clone()).filter(|it| it.starts_with(&dir.path) && *it != dir.path);
-                calls::bar(calls::Barred { dir: dir.path.clone(), except: inner.collect(), error });
+                calls::block_dir(calls::BlockedDir { dir: dir.path.clone(), except: inner.collect(), error });
                 sight.has_given_up = true;
             }
         }
@@ -127,19 +127,19 @@ impl HangWatch {
 
     /// Returns for how long a call may have held up a step: its own, or one that waits for a lock. A
     /// step that was stuck long before the call began has another cause.
-    fn held_up_ms(&self, caller: &Seen) -> u64 {
+    fn held_up_ms(&self, caller: &BusyThread) -> u64 {
         let steps = self.threads.iter().map(|seen| seen.step.ms).filter(|&step_ms| step_ms <= caller.call.ms + SHORT_STALL_MS);
         steps.fold(caller.step.ms, u64::max).min(caller.call.ms)
     }
 
     /// Returns the innermost directory that holds `path`.
     fn index_of(&self, path: &Path) -> Option<usize> {
-        let depth = |dir: &Watched| [&dir.path, &dir.real_path].into_iter().find(|it| path.starts_with(it)).map(|it| it.as_os_str().len());
+        let depth = |dir: &WatchedDir| [&dir.path, &dir.real_path].into_iter().find(|it| path.starts_with(it)).map(|it| it.as_os_str().len());
         self.dirs.iter().enumerate().filter_map(|(index, dir)| Some((depth(dir)?, index))).max().map(|(_, index)| index)
     }
 }
 
-impl Watched {
+impl WatchedDir {
     /// Returns whether a long stall begins.
     fn note_stall(&self, held_up_ms: u64) -> bool {
         let stall = match held_up_ms {

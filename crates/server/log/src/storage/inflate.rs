@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn every_codec_is_surveyed_by_one_inflater_until_it_is_released() {
+    fn one_pooled_inflater_handles_every_codec() {
         let inflaters = Inflaters::default();
         for (records, value_bytes) in [(1, 0), (900, 1000), (10, 100)] {
             let plain = batch(Compression::None, records, value_bytes);
@@ -206,14 +206,14 @@ mod tests {
     }
 
     #[test]
-    fn a_large_batch_is_left_to_the_stream() {
+    fn a_large_batch_falls_back_to_streaming() {
         for codec in CODECS {
             assert_eq!(inspect(&Inflaters::default(), &batch(codec, 1, MAX_INFLATED_BYTES)), Content::Unknown, "{codec}");
         }
     }
 
     #[test]
-    fn a_zstd_stream_is_surveyed_unless_consumers_refuse_its_window() {
+    fn zstd_uses_the_fast_path_unless_its_window_is_too_large() {
         let plain = batch(Compression::None, 10, 100);
         // Java's producer streams, so its frames have a window and no size.
         let mut encoder = zstd::stream::Encoder::new(Vec::new(), 3).expect("an encoder");
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_stream_reads_too_is_surveyed() {
+    fn the_fast_path_accepts_only_what_streaming_accepts() {
         let (inflaters, mut random) = (Inflaters::default(), Random::new(23));
         for codec in CODECS {
             let whole = batch(codec, 5, 20);

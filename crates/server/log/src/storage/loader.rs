@@ -30,17 +30,17 @@ use std::sync::atomic::Ordering;
 
 use super::bad_blocks::block_at;
 use super::checkpoint;
-use super::damage::{self, Spoils};
+use super::damage::{self, TaintedState};
 use super::epochs::LeaderEpochs;
 use super::errors::StorageError;
 use super::fs;
 use super::log::{AppendOrigin, LogOptions};
 use super::producer_state::{ProducerState, snapshot_producers};
 use super::segment::{
-    Boundary, DELETED_SUFFIX, Found, INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker,
+    Boundary, DELETED_SUFFIX, OffsetLookup, INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker,
     producer_batch, segment_path,
 };
-use super::tier_signs::{self, LOST_END, Signs, TIERED};
+use super::tier_markers::{self, LOST_END, TierMarkers, TIERED};
 use super::txn_index_list::{TXN_INDEX_LIST, TxnIndexList};
 use super::unsynced_tail::UnsyncedTail;
 
@@ -52,12 +52,12 @@ const SNAPSHOT_DELETED_SUFFIX: &str = ".checkpoint.deleted";
 pub(super) type Segments = BTreeMap<i64, Arc<Segment>>;
 
 /// A log after it was loaded and repaired.
-pub(super) struct Loaded {
+pub(super) struct LoadedLog {
     pub(super) segments: Segments,
     pub(super) log_start_offset: i64,
     /// The log start offset if the log is tiered and starts before its first local segment.
     pub(super) earlier_start: Option<i64>,
-    pub(super) signs: Signs,
+    pub(super) signs: TierMarkers,
     pub(super) recovery_point: i64,
     pub(super) log_end_offset: i64,
     pub(super) producers: ProducerState,
@@ -67,16 +67,16 @@ pub(super) struct Loaded {
 }
 
 /// Returns the state of a log in a directory that was just created, without reading anything.
-pub(super) fn begin(options: &LogOptions) -> Loaded {
+pub(super) fn begin(options: &LogOptions) -> LoadedLog {
     let base_offset = options.log_start_offset;
     let segment = Segment::begin(&options.dir, base_offset, &options.config, options.clock.now_ms());
     let mut producers = ProducerState::new(&options.dir, options.topic_partition.clone(), options.producer_id_expiration_ms);
     producers.set_map_end_offset(base_offset);
-    Loaded {
+    LoadedLog {
         segments: Segments::from([(base_offset, Arc::new(segment))]),
         log_start_offset: base_offset,
         earlier_start: None,
-        signs: Signs::default(),
+        signs: TierMarkers::default(),
         recovery_point: options.recovery_point.min(base_offset),
         log_end_offset: base_offset,
         producers,
@@ -87,7 +87,7 @@ pub(super) fn begin(options: &LogOptions) -> Loaded {
 }
 
 /// Loads the log in `options.dir`, which must exist.
-pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<Loaded, StorageError> {
+pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedLog, StorageError> {
     let now_ms = options.clock.now_ms();
     let found = fs::list(&options.dir)?;
     let (unsynced_snapshots, recovered, recovered_producers) = (RefCell::default(), RefCell::default(), RefCell::default());
@@ -117,9 +117,9 @@ fn complete_epochs(epochs: &mut LeaderEpochs, segments: &Segments, log_start_off
     for segment in segments.range(..known_from).map(|(_, segment)| segment) {
         // A compacted log can begin with a gap, which needs no epoch.
         let has_earlier = match segment.find(log_start_offset, segment.size_bytes())? {
-            Found::Batch(batch) => batch.base_offset < known_from,
-            Found::Damage(_) => true,
-            Found::Nothing => false,
+            OffsetLookup::Batch(batch) => batch.base_offset < known_from,
+            OffsetLookup::Damage(_) => true,
+            OffsetLookup::Nothing => false,
         };
         if has_earlier {
             segment.collect_epochs(&mut earlier)?;
@@ -163,8 +163,8 @@ impl LogLoader<'_> {
         self.found.iter().any(|path| file_name(path) == name)
     }
 
-    fn load(&self, is_start_known: bool) -> Result<Loaded, StorageError> {
-        let found = self.finish_swaps(self.explain_orphans()?)?;
+    fn load(&self, is_start_known: bool) -> Result<LoadedLog, StorageError> {
+        let found = self.finish_swaps(self.handle_orphan_indexes()?)?;
         let mut has_epochs = self.has(checkpoint::LEADER_EPOCH_CHECKPOINT);
         let mut epochs = match if has_epochs { LeaderEpochs::load(self.dir()) } else { Ok(LeaderEpochs::new(self.dir())) } {
             Err(error) if error.reason.kind() == std::io::ErrorKind::InvalidData => {
@@ -250,9 +250,9 @@ impl LogLoader<'_> {
         let first_epoch_start = epochs.earliest().map(|(_, start)| start);
         let earlier_start = if is_start_known || has_lost_epochs { Some(self.options.log_start_offset) } else { first_epoch_start };
         let earlier_start = earlier_start.filter(|start| *start < log_start_offset);
-        match earlier_start.filter(|_| has_lost_epochs && !self.options.records_count_when_flushed).map(|start| self.keep_start(start)) {
+        match earlier_start.filter(|_| has_lost_epochs && !self.options.records_count_when_flushed).map(|start| self.checkpoint_start(start)) {
             Some(Err(error)) if !error.is_full() => return Err(error),
-            _ => epochs.write_news()?,
+            _ => epochs.write_if_dirty()?,
         }
         let mut producers = self.new_producer_state()?;
         let was_cut = producers.latest_snapshot_offset().is_some_and(|offset| offset > log_end_offset);
@@ -269,7 +269,7 @@ impl LogLoader<'_> {
         if was_cut {
             fs::sync_dir(self.dir())?;
         }
-        Ok(Loaded {
+        Ok(LoadedLog {
             segments,
             log_start_offset,
             earlier_start,
@@ -284,14 +284,14 @@ impl LogLoader<'_> {
     }
 
     /// Returns the log's marker flags, and sets the lost-end flag if synced records are missing.
-    fn signs(&self, log_end_offset: i64) -> Result<Signs, StorageError> {
+    fn signs(&self, log_end_offset: i64) -> Result<TierMarkers, StorageError> {
         // After a clean stop the checkpoint is exact; the tail marker may predate a truncation.
         let synced_below = if self.options.had_clean_shutdown { self.options.recovery_point } else { self.synced_below() };
         let is_short = log_end_offset < synced_below && !self.options.records_count_when_flushed;
         if is_short {
-            tier_signs::write_lost_end(self.dir(), true)?;
+            tier_markers::write_lost_end(self.dir(), true)?;
         }
-        Ok(Signs { has_lost_end: is_short || self.has(LOST_END), was_tiered: self.has(TIERED) })
+        Ok(TierMarkers { has_lost_end: is_short || self.has(LOST_END), was_tiered: self.has(TIERED) })
     }
 
     /// Replaces a lost snapshot at the first segment of a log that may be tiered. No batch here shows
@@ -326,7 +326,7 @@ impl LogLoader<'_> {
     }
 
     /// Checkpoints the log start offset, so that rebuilt epochs are not mistaken for it.
-    fn keep_start(&self, start: i64) -> Result<(), StorageError> {
+    fn checkpoint_start(&self, start: i64) -> Result<(), StorageError> {
         self.options.dir_health.checkpoints.ensure(checkpoint::LOG_START_OFFSET_CHECKPOINT, &self.options.topic_partition, start)
     }
 
@@ -344,7 +344,7 @@ impl LogLoader<'_> {
     /// Handles offset indexes without a `.log` file, and returns the new directory listing. After
     /// an interrupted deletion, the index is removed before the `.deleted` files. A synced segment
     /// with successors was lost: it gets an empty file, which is [`damage`], so no reader skips it.
-    fn explain_orphans(&self) -> Result<Vec<PathBuf>, StorageError> {
+    fn handle_orphan_indexes(&self) -> Result<Vec<PathBuf>, StorageError> {
         let (bases, mut has_changed) = (segment_base_offsets(&self.found), false);
         let is_swapping = self.found.iter().any(|path| file_name(path).ends_with(SWAP_SUFFIX));
         for index in self.found.iter().filter(|path| file_name(path).ends_with(INDEX_SUFFIX)) {
@@ -464,8 +464,8 @@ impl LogLoader<'_> {
                 next.inspect(|&&next| segment.set_end_offset(next));
                 let has_lost_entries = txn_indexes.had_more(base_offset, segment.aborted_count());
                 let lacks_indexes = base_offset < unflushed_from && (has_lost_entries || !segment.indexes_are_sane()?);
-                if lacks_indexes && (next.is_some() || (!has_lost_entries && self.can_go_on_in(&segment)?)) && segment.has_lost_records()? {
-                    segment.note_spoiled(0, if has_lost_entries { Spoils::AbortedTransactions } else { Spoils::State });
+                if lacks_indexes && (next.is_some() || (!has_lost_entries && self.is_appendable(&segment)?)) && segment.has_lost_records()? {
+                    segment.mark_tainted(0, if has_lost_entries { TaintedState::AbortedTransactions } else { TaintedState::State });
                 } else if lacks_indexes {
                     // A killed Apache Kafka leaves segments without batches in this state.
                     let is_empty = segment.size_bytes() == 0;
@@ -488,7 +488,7 @@ impl LogLoader<'_> {
 
     /// Returns whether the last segment is appendable despite a mismatched transaction index. A
     /// corrupt marker causes that, and recovery would truncate the intact batches after it.
-    fn can_go_on_in(&self, last: &Segment) -> Result<bool, StorageError> {
+    fn is_appendable(&self, last: &Segment) -> Result<bool, StorageError> {
         let end_offset = self.options.recovery_point;
         let ends_well = last.offset_and_time_indexes_are_sane()? && last.read_end()? == (end_offset, last.size_bytes());
         if ends_well {
@@ -523,9 +523,9 @@ impl LogLoader<'_> {
             let kept = keeps_snapshots.then(|| producers.ignore_snapshots_after(segment.base_offset()));
             self.listing_is_stale.set(true);
             rebuild_producer_state(&mut producers, before, self.options.log_start_offset, segment.base_offset(), self.now_ms, false)?;
-            let recovery = segment.recover(&mut producers, epochs, &read, &|cut| self.before_cut(segment, cut, later))?;
+            let recovery = segment.recover(&mut producers, epochs, &read, &|cut| self.prepare_truncation(segment, cut, later))?;
             is_cut |= recovery.is_cut;
-            if recovery.is_right && !(is_cut && keeps_snapshots) {
+            if recovery.is_state_valid && !(is_cut && keeps_snapshots) {
                 break kept.unwrap_or_default();
             }
             keeps_snapshots = false;
@@ -541,14 +541,14 @@ impl LogLoader<'_> {
     }
 
     /// Deletes the `later` segments before `segment` is truncated. Synced data is quarantined.
-    fn before_cut(&self, segment: &Segment, cut: Boundary, later: &[i64]) -> Result<(), StorageError> {
+    fn prepare_truncation(&self, segment: &Segment, cut: Boundary, later: &[i64]) -> Result<(), StorageError> {
         // The tail marker is unreliable for the last segment, because truncation does not move it.
         if cut.offset < self.options.recovery_point || later.first().is_some_and(|&next| next <= self.synced_below()) {
             let keep = || {
-                let aside = damage::create_aside_dir(self.dir(), &self.options.topic_partition)?;
-                damage::set_aside(segment.path(), cut.position..segment.size_bytes(), &aside)?;
+                let aside = damage::create_quarantine_dir(self.dir(), &self.options.topic_partition)?;
+                damage::quarantine(segment.path(), cut.position..segment.size_bytes(), &aside)?;
                 for path in later.iter().map(|base_offset| segment_path(self.dir(), *base_offset, LOG_SUFFIX, "")) {
-                    damage::set_aside(&path, 0..fs::size(&path)?.unwrap_or(0), &aside)?;
+                    damage::quarantine(&path, 0..fs::size(&path)?.unwrap_or(0), &aside)?;
                 }
                 Ok::<_, StorageError>(aside)
             };
@@ -735,7 +735,7 @@ pub(super) fn advance_producer_state(
                 Ok(true)
             })?;
             if has_passed_damage {
-                segment.note_spoiled(position, Spoils::State);
+                segment.mark_tainted(position, TaintedState::State);
             }
         }
     }

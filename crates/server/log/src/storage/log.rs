@@ -64,7 +64,7 @@ mod local_retention;
 mod offsets;
 mod read;
 pub(crate) mod repair;
-mod repeats;
+mod duplicates;
 mod retention;
 mod roll;
 mod swap;
@@ -73,7 +73,7 @@ mod truncation;
 pub(crate) mod upload;
 
 pub use append::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, VerificationGuard};
-use deletion::Deleted;
+use deletion::DeletedFiles;
 #[doc(hidden)]
 pub use flush_settings::Syncer;
 use flush_settings::Syncs;
@@ -154,7 +154,7 @@ impl LogOptions {
 struct Writer {
     producers: ProducerState,
     /// Files waiting to be unlinked.
-    deleted: Vec<Deleted>,
+    deleted: Vec<DeletedFiles>,
 }
 
 /// One partition's log, shared as `Arc<Log>`. Changes exclude each other; reads run in parallel

@@ -26,7 +26,7 @@ use super::checkpoint::{
 use super::chores::Chores;
 use super::config::LogConfig;
 use super::dir_health::DirHealth;
-use super::dir_names::{STRAY_DIR_SUFFIX, set_aside_name};
+use super::dir_names::{STRAY_DIR_SUFFIX, unique_dir_name};
 use super::errors::StorageError;
 use super::fs::{self, LOCK_FILE};
 use super::letter_case;
@@ -46,10 +46,10 @@ pub(crate) mod scrub;
 mod strays;
 mod watching;
 
-use by_partition::{Hosted, LogsByPartition};
+use by_partition::{HostedLog, LogsByPartition};
 pub(super) use clean_shutdown::remove as remove_clean_shutdown;
 pub use cleaning::CleanerMetrics;
-use cleaning::Cleaners;
+use cleaning::SharedCleanerState;
 pub use moves::{FutureReplica, MoveError};
 
 /// The directory of the metadata log, which is not managed here.
@@ -170,18 +170,18 @@ pub struct LogDirs {
     creating: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
     logs: RwLock<LogsByPartition>,
     /// Logs also found in another directory, until startup picks one. Locked after `logs`.
-    duplicates: Mutex<Vec<Hosted>>,
+    duplicates: Mutex<Vec<HostedLog>>,
     /// Directories of deleted partitions, each with the earliest time to remove it (monotonic, ms).
     deleted: Mutex<Vec<(u64, PathBuf)>>,
     /// Replicas that are moving to another directory; see [`moves`]. Locked after `logs`.
     futures: Mutex<LogsByPartition>,
-    moves: moves::Moves,
+    moves: moves::MoveState,
     /// Logs whose `partition.metadata` is not synced.
     new_logs: Mutex<Vec<Arc<Log>>>,
     /// The directory, by index, in which each of these replicas is created when it is assigned
     /// here.
     preferred: Mutex<BTreeMap<TopicPartition, usize>>,
-    cleaners: Cleaners,
+    cleaners: SharedCleanerState,
     chores: Arc<Chores>,
     /// The current `producer.id.expiration.ms`; `options` has the value at the start.
     producer_id_expiration_ms: AtomicI64,
@@ -256,10 +256,10 @@ impl LogDirs {
             duplicates: Mutex::default(),
             deleted: Mutex::default(),
             futures: Mutex::default(),
-            moves: moves::Moves::default(),
+            moves: moves::MoveState::default(),
             new_logs: Mutex::default(),
             preferred: Mutex::default(),
-            cleaners: Cleaners::default(),
+            cleaners: SharedCleanerState::default(),
             chores: Arc::default(),
         })
     }
@@ -363,7 +363,7 @@ impl LogDirs {
         }
     }
 
-    fn is_online(&self, hosted: &Hosted) -> bool {
+    fn is_online(&self, hosted: &HostedLog) -> bool {
         self.dirs[hosted.dir].health.is_online()
     }
 

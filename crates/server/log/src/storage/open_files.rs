@@ -4,7 +4,7 @@
 //!
 //! Invariant: a file in use, which its user holds as `Arc<File>`, stays in its slot, so the queue
 //! lists all open files except the pinned ones. Users that hold a file for long, such as a response
-//! that is being sent, check [`LazyFile::are_scarce`] first.
+//! that is being sent, check [`LazyFile::is_over_limit`] first.
 //! Invariant: a file is never opened by a name that it no longer has. A renamed file is opened by
 //! its new name, and one that is about to lose its name is pinned: it stays open as long as its
 //! [`LazyFile`] lives.
@@ -26,10 +26,10 @@ use super::fs;
 /// Returns the open files of all logs in the process. They may use half of its descriptors.
 #[cfg(not(test))]
 fn open_files() -> &'static OpenFiles {
-    const FEWEST: usize = 32;
+    const MIN_LIMIT: usize = 32;
     static OPEN_FILES: std::sync::LazyLock<OpenFiles> = std::sync::LazyLock::new(|| {
         fs::descriptors::set_close_idle(|| open_files().close_idle());
-        OpenFiles::new(usize::try_from(fs::descriptors::limit() / 2).unwrap_or(usize::MAX).max(FEWEST))
+        OpenFiles::new(usize::try_from(fs::descriptors::limit() / 2).unwrap_or(usize::MAX).max(MIN_LIMIT))
     });
     &OPEN_FILES
 }
@@ -120,7 +120,7 @@ impl OpenFiles {
         }
     }
 
-    fn are_scarce(&self) -> bool {
+    fn is_over_limit(&self) -> bool {
         self.open.load(Ordering::Acquire) > self.limit
     }
 }
@@ -193,8 +193,8 @@ impl LazyFile {
     }
 
     /// Returns whether more files are open than allowed, because they are in use.
-    pub(super) fn are_scarce(&self) -> bool {
-        self.all.are_scarce()
+    pub(super) fn is_over_limit(&self) -> bool {
+        self.all.is_over_limit()
     }
 
     /// Opens the file and keeps it open, so that it stays usable after it has lost its name.
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_many_stay_open_and_those_in_use_rather_than_others() {
+    fn the_limit_closes_unused_files_first() {
         let it = files(6, 3);
         for n in [0, 1, 2, 3] {
             it.files[n].open().expect("opened");
@@ -262,11 +262,11 @@ mod tests {
         let it = files(5, 2);
         let held: Vec<_> = it.files[..3].iter().map(|file| file.open().expect("opened")).collect();
         assert_eq!(it.open_now(), [0, 1, 2]);
-        assert!(it.files[0].are_scarce());
+        assert!(it.files[0].is_over_limit());
         drop(held);
         it.files[3].open().expect("opened");
         assert_eq!(it.open_now().len(), 2);
-        assert!(!it.files[0].are_scarce());
+        assert!(!it.files[0].is_over_limit());
     }
 
     #[test]

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The padding alignment. It is small in tests, so that most of them exercise padding.
 pub(super) const PIECE_BYTES: u64 = if cfg!(test) { 512 } else { 64 << 10 };
 /// Shorter segments get no padding, because there may be thousands of them.
-const LEAST_SEGMENT_BYTES: u64 = if cfg!(test) { PIECE_BYTES } else { 16 * PIECE_BYTES };
+const MIN_SEGMENT_BYTES: u64 = if cfg!(test) { PIECE_BYTES } else { 16 * PIECE_BYTES };
 
 static ZEROES: [u8; PIECE_BYTES as usize] = [0; PIECE_BYTES as usize];
 
@@ -38,7 +38,7 @@ pub(super) struct Padding {
 impl Padding {
     /// Returns the zeroes to write after records that fill `[start, end)` of the file.
     pub(super) fn behind(&self, start: u64, end: u64) -> &'static [u8] {
-        if start < LEAST_SEGMENT_BYTES || end <= self.file_end.load(Ordering::Relaxed) {
+        if start < MIN_SEGMENT_BYTES || end <= self.file_end.load(Ordering::Relaxed) {
             return &[];
         }
         &ZEROES[..(end.next_multiple_of(PIECE_BYTES) - end) as usize]
@@ -87,7 +87,7 @@ mod tests {
     fn in_use(fixture: &Fixture) -> Log {
         let log = fixture.open();
         fill(&log, 100);
-        assert!(log.size_bytes() > LEAST_SEGMENT_BYTES);
+        assert!(log.size_bytes() > MIN_SEGMENT_BYTES);
         log
     }
 
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_zeroes_while_a_log_is_in_use() {
+    fn an_active_log_is_padded() {
         let fixture = Fixture::new(LogConfig::default());
         let log = in_use(&fixture);
         let (size, file_size) = (log.size_bytes(), file_sizes(&log)[0]);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_crash_the_zeroes_are_cut_off_and_nothing_else() {
+    fn recovery_truncates_only_the_padding() {
         for is_flushed in [false, true] {
             let fixture = Fixture::new(LogConfig::default());
             let log = in_use(&fixture);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_a_segment_with_zeroes_stays() {
+    fn recovery_keeps_the_segments_after_a_padded_one() {
         let fixture = Fixture::new(LogConfig::default());
         let log = in_use(&fixture);
         log.roll().expect("rolled");
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn space_that_does_not_suffice_for_zeroes_is_for_records() {
+    fn a_nearly_full_disk_appends_without_padding() {
         let fixture = Fixture::new(LogConfig::default());
         let log = in_use(&fixture);
         let batch = plain_batch(START_MS, &["some thirty bytes for a record"]);

@@ -15,7 +15,7 @@ pub const PARTITION_METADATA: &str = "partition.metadata";
 pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     let path = dir.join(PARTITION_METADATA);
     let Some(content) = fs::read_if_exists(&path)?.filter(|content| content.iter().any(|&byte| byte != 0)) else { return Ok(None) };
-    if is_cut_short(&content) && !has_records(dir)? {
+    if is_truncated(&content) && !has_records(dir)? {
         return Ok(None);
     }
     let malformed = || StorageError::new(&path, std::io::Error::new(std::io::ErrorKind::InvalidData, "malformed partition metadata"));
@@ -36,7 +36,7 @@ pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
 }
 
 /// Returns whether these bytes are the beginning of such a file, perhaps followed by zeroes.
-fn is_cut_short(found: &[u8]) -> bool {
+fn is_truncated(found: &[u8]) -> bool {
     let found = found.split(|byte| *byte == 0).next().unwrap_or_default();
     found.len() < content(Uuid::ZERO).len() && found.iter().zip(b"version: 0\ntopic_id: ").all(|(found, expected)| found == expected)
 }
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_is_cut_short_is_missing_only_before_the_first_record() {
+    fn a_truncated_file_is_tolerated_only_in_an_empty_log() {
         let (dir, whole) = (fs::faults::dir_in_memory(), content(Uuid::from_u128(5)));
         for len in 0..whole.len() {
             fs::write(&dir.path().join(PARTITION_METADATA), &whole[..len]).expect("written");
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_lost_its_content_is_as_none() {
+    fn an_empty_file_counts_as_missing() {
         let dir = tempfile::tempdir().expect("temporary directory");
         for lost in [&[][..], &[0; 43]] {
             fs::write(&dir.path().join(PARTITION_METADATA), lost).expect("written");

@@ -144,15 +144,15 @@ impl<'a> Window<'a> {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Located {
+pub(super) struct LocatedHeader {
     pub(super) header: BatchHeader,
     pub(super) position: u64,
 }
 
 /// The next item in a segment. Unreadable bytes are not its end: batches may follow.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Next {
-    Batch(Located),
+pub(super) enum NextHeader {
+    Batch(LocatedHeader),
     End,
     /// The bytes at this position are not a whole batch.
     Unreadable(u64),
@@ -169,24 +169,24 @@ impl<'a> Headers<'a> {
         Headers { window: Window::new(file, path, end, HEADER_CHUNK), position }
     }
 
-    /// As [`Window::with_bad_blocks`]. A header in a bad block is then [`Next::Unreadable`] instead of
+    /// As [`Window::with_bad_blocks`]. A header in a bad block is then [`NextHeader::Unreadable`] instead of
     /// an error.
     pub(super) fn with_bad_blocks(self, known_bad: &'a BadBlocks) -> Headers<'a> {
         Headers { window: self.window.with_bad_blocks(known_bad), ..self }
     }
 
     /// Returns what follows without moving on.
-    pub(super) fn peek(&mut self) -> Result<Next, StorageError> {
+    pub(super) fn peek(&mut self) -> Result<NextHeader, StorageError> {
         let position = self.position;
         let found = self.next();
         self.position = position;
         found
     }
 
-    pub(super) fn next(&mut self) -> Result<Next, StorageError> {
+    pub(super) fn next(&mut self) -> Result<NextHeader, StorageError> {
         let position = self.position;
         if position >= self.window.end {
-            return Ok(Next::End);
+            return Ok(NextHeader::End);
         }
         let header = match self.window.known_bad {
             Some(_) => BatchHeader::parse(self.window.readable_bytes(position, BATCH_OVERHEAD)?.0),
@@ -195,14 +195,14 @@ impl<'a> Headers<'a> {
         match header {
             Ok(header) if position + header.size_bytes() as u64 <= self.window.end => {
                 self.position += header.size_bytes() as u64;
-                Ok(Next::Batch(Located { header, position }))
+                Ok(NextHeader::Batch(LocatedHeader { header, position }))
             }
-            _ => Ok(Next::Unreadable(position)),
+            _ => Ok(NextHeader::Unreadable(position)),
         }
     }
 
     /// Seeks to the position that `find` locates in the window.
-    pub(super) fn go_on(&mut self, find: impl FnOnce(&mut Window<'a>, u64) -> Result<u64, StorageError>) -> Result<(), StorageError> {
+    pub(super) fn seek_with(&mut self, find: impl FnOnce(&mut Window<'a>, u64) -> Result<u64, StorageError>) -> Result<(), StorageError> {
         let end = self.window.end;
         self.position = find(&mut self.window, end)?;
         Ok(())

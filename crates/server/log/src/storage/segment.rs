@@ -34,14 +34,14 @@ use ottla_wire::protocol::records::Records;
 
 use super::bad_blocks::BadBlocks;
 use super::config::LogConfig;
-use super::damage::Spoils;
+use super::damage::TaintedState;
 use super::errors::StorageError;
 use super::fs;
 use super::index::OffsetIndex;
 use super::open_files::LazyFile;
 use super::padding::Padding;
 use super::producer_state::CompletedTxn;
-use super::scan::{Headers, Next, Window};
+use super::scan::{Headers, NextHeader, Window};
 use super::time_index::{TimeIndex, TimestampOffset};
 use super::txn_index::{AbortedTxn, TxnIndex};
 
@@ -56,7 +56,7 @@ mod walk;
 
 pub(super) use batch::{StampedBatch, end_txn_marker, end_txn_marker_of, producer_batch};
 use latest::LatestBatches;
-pub(super) use search::Found;
+pub(super) use search::OffsetLookup;
 use survey::KnownDamage;
 pub(super) use walk::Boundary;
 
@@ -96,7 +96,7 @@ struct Inner {
 }
 
 impl Inner {
-    /// Returns the largest timestamp. Requires [`Segment::know_max_timestamp`] unless empty.
+    /// Returns the largest timestamp. Requires [`Segment::load_max_timestamp`] unless empty.
     fn max_timestamp(&mut self) -> Result<TimestampOffset, StorageError> {
         match self.max_timestamp {
             Some(known) => Ok(known),
@@ -194,7 +194,7 @@ impl Segment {
     /// Removes the files that a failed [`Segment::open`] of a new segment left. The segment before
     /// may get records beyond the new base offset, and the next start would not find them if these
     /// files stayed.
-    pub(super) fn remove_begun(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
+    pub(super) fn remove_partial(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         let mut paths = [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX].iter().map(|suffix| segment_path(dir, base_offset, suffix, ""));
         // The files must not stay, so even a full disk counts as an ordinary I/O error here.
         paths
@@ -280,7 +280,7 @@ impl Segment {
     /// if too many files are open already.
     pub(super) fn records(&self, position: u64, len: usize) -> Result<Records, StorageError> {
         let file = self.file()?;
-        if !self.file.are_scarce() && !fs::is_reserved(&*file) {
+        if !self.file.is_over_limit() && !fs::is_reserved(&*file) {
             return Ok(Records::File(FileSlice { file, position, len }));
         }
         let mut bytes = vec![0; len];
@@ -365,9 +365,9 @@ impl Segment {
             return Ok(None);
         }
         let first = match self.headers(&*self.file()?, 0, size).next()? {
-            Next::Batch(first) => Some(first.header.max_timestamp),
-            Next::Unreadable(_) if !self.is_damaged() => self.survey(self.base_offset, 1).map(|()| None)?,
-            Next::Unreadable(_) | Next::End => None,
+            NextHeader::Batch(first) => Some(first.header.max_timestamp),
+            NextHeader::Unreadable(_) if !self.is_damaged() => self.survey(self.base_offset, 1).map(|()| None)?,
+            NextHeader::Unreadable(_) | NextHeader::End => None,
         };
         self.inner().first_batch_timestamp = first;
         Ok(first)
@@ -428,7 +428,7 @@ impl Segment {
             inner.latest.push(Position { base_offset, position, size_bytes }, batch.header.last_offset());
             position += size_bytes as u64;
         }
-        self.know_max_timestamp(&mut inner)?;
+        self.load_max_timestamp(&mut inner)?;
         let mut position = start;
         for batch in batches {
             inner.note_batch(&batch.header, position, self.index_interval_bytes)?;
@@ -455,7 +455,7 @@ impl Segment {
     /// As [`TxnIndex::collect`].
     pub(super) fn collect_aborted(&self, from: i64, to: i64, found: &mut Vec<AbortedTxn>) -> Result<bool, StorageError> {
         if self.is_damaged()
-            && let Some(damage) = self.damage().into_iter().find(|damage| damage.spoils == Spoils::AbortedTransactions)
+            && let Some(damage) = self.damage().into_iter().find(|damage| damage.taints == TaintedState::AbortedTransactions)
         {
             return Err(damage.into());
         }
@@ -538,7 +538,7 @@ impl Segment {
     pub(super) fn on_become_inactive(&self) -> Result<(), StorageError> {
         self.remove_padding()?;
         let mut inner = self.inner();
-        self.know_max_timestamp(&mut inner)?;
+        self.load_max_timestamp(&mut inner)?;
         let max_timestamp = inner.max_timestamp()?;
         inner.time_index.maybe_append(max_timestamp)?;
         inner.offset_index.file.write_out()?;

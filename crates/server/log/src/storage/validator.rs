@@ -119,7 +119,7 @@ impl Validator<'_> {
         let records = if from_client && !(self.content == Content::Trusted && self.can_trust(header)) {
             self.validate_records(&batch, source, target)?
         } else {
-            RecordsFound { max_timestamp: header.max_timestamp, offsets_are_dense: true }
+            RecordStats { max_timestamp: header.max_timestamp, offsets_are_dense: true }
         };
         if target.is_some() || !records.offsets_are_dense {
             let (compression, level) = target.unwrap_or((source, None));
@@ -191,7 +191,7 @@ impl Validator<'_> {
         batch: &BatchView<'_>,
         source: Compression,
         target: Option<(Compression, Option<i32>)>,
-    ) -> Result<RecordsFound, AppendError> {
+    ) -> Result<RecordStats, AppendError> {
         // Renumbering would compress the batch again, at a cost that the client chooses.
         let keeps_offsets = source != Compression::None && target.is_none();
         let survey = match self.content {
@@ -210,7 +210,7 @@ impl Validator<'_> {
                     && !(has_null_key && self.config.cleanup_policy.compact)
                     && self.times_are_in_bounds(min_timestamp, max_timestamp) =>
             {
-                Ok(RecordsFound { max_timestamp: max_timestamp.max(NO_TIMESTAMP), offsets_are_dense })
+                Ok(RecordStats { max_timestamp: max_timestamp.max(NO_TIMESTAMP), offsets_are_dense })
             }
             _ => self.validate_each_record(batch, self.limits(target.map(|(codec, _)| codec)), keeps_offsets),
         }
@@ -230,12 +230,12 @@ impl Validator<'_> {
         batch: &BatchView<'_>,
         limits: DecompressionLimits,
         keeps_offsets: bool,
-    ) -> Result<RecordsFound, AppendError> {
+    ) -> Result<RecordStats, AppendError> {
         let (header, config) = (batch.header(), self.config);
         let compacted = config.cleanup_policy.compact;
         let creates_time = config.message_timestamp_type == TimestampType::CreateTime;
         let (before, after) = (config.message_timestamp_before_max_ms, config.message_timestamp_after_max_ms);
-        let mut found = RecordsFound { max_timestamp: -1, offsets_are_dense: true };
+        let mut found = RecordStats { max_timestamp: -1, offsets_are_dense: true };
         let mut errors: Vec<RecordError> = Vec::new();
         let mut error_count: usize = 0;
         let mut timestamp_is_at_fault = false;
@@ -342,7 +342,7 @@ impl Validator<'_> {
     }
 }
 
-struct RecordsFound {
+struct RecordStats {
     max_timestamp: i64,
     /// Offsets increase by one from record to record.
     offsets_are_dense: bool,

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn asking_again_goes_on_with_the_same_guard() {
+    fn a_repeated_verification_reuses_its_guard() {
         let mut verifications = Verifications::default();
         let guard = verifications.begin(1, 0, 5, false, 0);
         assert_eq!(verifications.begin(1, 0, 3, false, 0), guard);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_makes_a_guard_worthless() {
+    fn a_marker_invalidates_the_guard() {
         let mut verifications = Verifications::default();
         let before = verifications.begin(1, 0, 0, false, 0);
         verifications.on_append(1, 0, true);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_marker_of_the_transaction_before_leaves_the_next_one_alone() {
+    fn the_previous_transactions_marker_keeps_the_next_guard() {
         let mut verifications = Verifications::default();
         let guard = verifications.begin(1, 4, 0, true, 0);
         verifications.on_append(1, 4, true);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_finishes_expires() {
+    fn unfinished_verifications_expire() {
         let mut verifications = Verifications::default();
         verifications.begin(1, 0, 0, false, 100);
         verifications.remove_expired(199, 100);

@@ -19,20 +19,20 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
-use super::rounds::{Rounds, is_compacted, position};
+use super::rounds::{BackupLoop, is_compacted, position};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const OWNER_CHECKS: u32 = 8;
 /// The number of logs backed up concurrently. High, because no clients are left to slow down.
-const LOGS_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_LOGS: usize = 16;
 /// How long a start waits for the bucket.
-const START_PATIENCE: Duration = Duration::from_secs(2);
+const START_TIMEOUT: Duration = Duration::from_secs(2);
 const TOO_SLOW: &str = "it takes longer than remote.backup.shutdown.timeout.ms allows";
 
 /// Removes this broker's clean-shutdown record from the bucket before clients can write. This needs
 /// no ownership check, because it only makes a restore more cautious.
-pub(crate) async fn take_back(storage: RemoteStorage, cluster_id: String, broker_id: i32) {
-    let forgotten = timeout(START_PATIENCE, cluster::forget_stop(&Store::new(storage), &cluster_id, broker_id)).await;
+pub(crate) async fn clear_shutdown_record(storage: RemoteStorage, cluster_id: String, broker_id: i32) {
+    let forgotten = timeout(START_TIMEOUT, cluster::forget_stop(&Store::new(storage), &cluster_id, broker_id)).await;
     // The first round has the same effect, and warns if it fails too.
     if !matches!(forgotten, Ok(Ok(()))) {
         debug!("could not record this broker start in the bucket yet");
@@ -40,7 +40,7 @@ pub(crate) async fn take_back(storage: RemoteStorage, cluster_id: String, broker
 }
 
 pub(crate) struct LastBackup {
-    rounds: Arc<Rounds>,
+    rounds: Arc<BackupLoop>,
     /// The metadata from before the hand-over.
     before: Arc<MetadataImage>,
     time_left: Duration,
@@ -49,7 +49,7 @@ pub(crate) struct LastBackup {
 impl LastBackup {
     /// Runs the upload step in at most half the timeout. Returns `None` if no backup can follow.
     pub(crate) async fn prepare(broker: &Arc<Broker>) -> Option<LastBackup> {
-        let rounds = Rounds::of(broker)?;
+        let rounds = BackupLoop::of(broker)?;
         let (limit, begun) = (rounds.backups.config.shutdown_timeout, Instant::now());
         if limit.is_zero() {
             return None;
@@ -124,7 +124,7 @@ impl LastBackup {
         let (mut tasks, mut outcome) = (JoinSet::new(), Ok(()));
         let mut due = self.rounds.each_log(changed_log).await.into_iter();
         loop {
-            while tasks.len() < LOGS_AT_ONCE
+            while tasks.len() < MAX_CONCURRENT_LOGS
                 && let Some((partition, log)) = due.next()
             {
                 let Some(leader_epoch) = self.epoch_of(&partition) else { continue };
@@ -141,7 +141,7 @@ impl LastBackup {
 }
 
 /// Checks bucket ownership with retries, as it may need a topic whose leader is stopping too.
-async fn check_owner(rounds: &Rounds) -> Result<(), String> {
+async fn check_owner(rounds: &BackupLoop) -> Result<(), String> {
     for _ in 1..OWNER_CHECKS {
         if rounds.tiering.still_owns_bucket().await.is_ok() {
             return Ok(());
@@ -156,7 +156,7 @@ fn warn_of_failure(reason: &str) {
 }
 
 /// Returns a compacted log unless the bucket is known to have all of it.
-fn changed_log(rounds: &Rounds, partition: &Arc<Partition>, log: &Log) -> Option<(Arc<Partition>, Arc<Log>)> {
+fn changed_log(rounds: &BackupLoop, partition: &Arc<Partition>, log: &Log) -> Option<(Arc<Partition>, Arc<Log>)> {
     let name = partition.topic_partition();
     let stored = rounds.backups.stored_logs().get(&(partition.topic_id(), name.partition)).copied();
     let has_changed = stored.is_none() || stored != log.latest_epoch().map(|epoch| (epoch, log.last_stable_offset()));
@@ -190,7 +190,7 @@ impl Upload {
 }
 
 /// Waits until the led partitions' current records are uploaded. `waiting` holds those pending.
-async fn upload(rounds: &Arc<Rounds>, waiting: &mut Vec<Upload>) {
+async fn upload(rounds: &Arc<BackupLoop>, waiting: &mut Vec<Upload>) {
     *waiting = rounds.each_log(|_, partition, log| Upload::of(partition, log)).await;
     while !waiting.is_empty() {
         let mut rest = waiting.clone();

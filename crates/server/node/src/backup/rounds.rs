@@ -32,9 +32,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The maximum delay before a failed backup is retried.
 const RETRY: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent log backups, for user and coordinator topics each.
-const LOGS_AT_ONCE: usize = 4;
+const MAX_CONCURRENT_LOGS: usize = 4;
 
-pub(super) struct Rounds {
+pub(super) struct BackupLoop {
     pub(super) broker: Arc<Broker>,
     pub(super) backups: Arc<Backups>,
     pub(super) tiering: Arc<Tiering>,
@@ -45,7 +45,7 @@ pub(super) struct Rounds {
 
 /// A log's state for change detection. The size reveals a compaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Mark {
+struct LogFingerprint {
     topic_id: Uuid,
     leader_epoch: i32,
     last_stable_offset: i64,
@@ -55,7 +55,7 @@ struct Mark {
 
 /// Runs periodic backups until the future is dropped.
 pub(crate) async fn run(broker: Arc<Broker>) {
-    let Some(rounds) = Rounds::of(&broker) else { return };
+    let Some(rounds) = BackupLoop::of(&broker) else { return };
     tokio::join!(rounds.metadata(), rounds.positions(), rounds.logs());
 }
 
@@ -65,20 +65,20 @@ fn is_secret(config: &ConfigRecord) -> bool {
 }
 
 /// Returns a fingerprint of the set of topics and partitions, and of which are tiered.
-fn shape(image: &MetadataImage) -> i64 {
+fn topics_fingerprint(image: &MetadataImage) -> i64 {
     image.topics.iter().fold(0, |sum: i64, topic| {
         let (high, low) = topic.id.halves();
         sum.wrapping_add(if is_tiered(image, &topic.name) { high } else { low }).wrapping_add(topic.partition_count() as i64)
     })
 }
 
-impl Rounds {
+impl BackupLoop {
     /// Returns `None` if the broker makes no backups.
-    pub(super) fn of(broker: &Arc<Broker>) -> Option<Arc<Rounds>> {
+    pub(super) fn of(broker: &Arc<Broker>) -> Option<Arc<BackupLoop>> {
         let (backups, tiering) = (broker.backups.clone()?, broker.tiering.clone()?);
-        let (of_users, of_coordinators) = (Semaphore::new(LOGS_AT_ONCE), Semaphore::new(LOGS_AT_ONCE));
+        let (of_users, of_coordinators) = (Semaphore::new(MAX_CONCURRENT_LOGS), Semaphore::new(MAX_CONCURRENT_LOGS));
         let (broker, store) = (Arc::clone(broker), Store::new(tiering.storage().clone()));
-        Some(Arc::new(Rounds { broker, backups, tiering, store, of_users, of_coordinators }))
+        Some(Arc::new(BackupLoop { broker, backups, tiering, store, of_users, of_coordinators }))
     }
 
     pub(super) fn grace_ms(&self) -> i64 {
@@ -116,10 +116,10 @@ impl Rounds {
             if !stored.as_ref().is_some_and(|(old, due_ms)| self.broker.clock.now_ms() < *due_ms && old.same_state(&image)) {
                 stored = self.backups.attempt(Part::Metadata, self.save_metadata()).await;
             }
-            let (wait, topics) = (self.wait_after(stored.is_some()), shape(&image));
+            let (wait, topics) = (self.wait_after(stored.is_some()), topics_fingerprint(&image));
             sleep(wait.min(PAUSE)).await;
             // Without its metadata, a new topic's segments could not be restored.
-            let _ = timeout(wait.saturating_sub(PAUSE), self.broker.metadata.wait_for(|new| shape(new) != topics)).await;
+            let _ = timeout(wait.saturating_sub(PAUSE), self.broker.metadata.wait_for(|new| topics_fingerprint(new) != topics)).await;
         }
     }
 
@@ -154,7 +154,7 @@ impl Rounds {
     }
 
     /// Applies `look` to each replica whose disk is not stalled, and collects the results.
-    pub(super) async fn each_log<T: Send + 'static>(self: &Arc<Self>, look: fn(&Rounds, &Arc<Partition>, &Log) -> Option<T>) -> Vec<T> {
+    pub(super) async fn each_log<T: Send + 'static>(self: &Arc<Self>, look: fn(&BackupLoop, &Arc<Partition>, &Log) -> Option<T>) -> Vec<T> {
         let this = Arc::clone(self);
         let seen = spawn_blocking(move || {
             let partitions = this.broker.replicas.partitions();
@@ -193,9 +193,9 @@ impl Rounds {
     }
 
     /// Returns a log's fingerprint if this broker backs it up.
-    fn mark(&self, partition: &Partition, log: &Log) -> Option<Mark> {
+    fn mark(&self, partition: &Partition, log: &Log) -> Option<LogFingerprint> {
         let topic = &partition.topic_partition().topic;
-        (partition.is_leader() && is_compacted(topic, log) && log.log_end_offset() > 0 && !self.is_withheld(topic)).then(|| Mark {
+        (partition.is_leader() && is_compacted(topic, log) && log.log_end_offset() > 0 && !self.is_withheld(topic)).then(|| LogFingerprint {
             topic_id: partition.topic_id(),
             leader_epoch: partition.leader_epoch(),
             high_watermark: log.high_watermark(),
@@ -205,9 +205,9 @@ impl Rounds {
     }
 
     async fn logs(self: &Arc<Self>) {
-        let mut stored: BTreeMap<TopicPartition, Mark> = BTreeMap::new();
+        let mut stored: BTreeMap<TopicPartition, LogFingerprint> = BTreeMap::new();
         let mut running: BTreeSet<TopicPartition> = BTreeSet::new();
-        let mut tasks: JoinSet<(TopicPartition, Option<Mark>)> = JoinSet::new();
+        let mut tasks: JoinSet<(TopicPartition, Option<LogFingerprint>)> = JoinSet::new();
         let mut checked_at = Instant::now();
         loop {
             if self.is_check_due(&mut checked_at) {
@@ -225,7 +225,7 @@ impl Rounds {
             *self.backups.stored_logs() =
                 stored.iter().map(|(name, it)| ((it.topic_id, name.partition), (it.leader_epoch, it.last_stable_offset))).collect();
             self.backups.due().retain(|part, _| !matches!(part, Part::Log(name) if !led.contains_key(name)));
-            let unstable = |(name, (_, mark)): (&TopicPartition, &(Arc<Partition>, Mark))| {
+            let unstable = |(name, (_, mark)): (&TopicPartition, &(Arc<Partition>, LogFingerprint))| {
                 (mark.last_stable_offset < mark.high_watermark).then(|| Part::Unstable(name.clone(), mark.last_stable_offset))
             };
             self.backups.set_unstable(led.iter().filter_map(unstable).collect());
@@ -256,7 +256,7 @@ impl Rounds {
         }
     }
 
-    async fn save_log(&self, partition: &Partition, mark: Mark) -> Result<(), String> {
+    async fn save_log(&self, partition: &Partition, mark: LogFingerprint) -> Result<(), String> {
         let turns = if topic_name::is_internal(&partition.topic_partition().topic) { &self.of_coordinators } else { &self.of_users };
         let _turn = turns.acquire().await;
         self.tiering.owns_bucket().await?;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use indicatif::HumanBytes;
 use ottla_balance::{Balancer, Cause, Event, Move, Name, Reason, Rules};
-use ottla_control_plane::balancing::status::{Begun, LISTED, Sight, TO_ACT, counted, is_blocking, millis};
+use ottla_control_plane::balancing::status::{StartedMove, MAX_LISTED, RoundSummary, ENABLE_HINT, counted, is_blocking, millis};
 use ottla_data_plane::context::Node;
 use ottla_wire::internal::Collect;
 use tracing::{info, warn};
 
 pub(super) struct Journal {
     node: Arc<Node>,
-    begun: BTreeMap<Name, Begun>,
+    begun: BTreeMap<Name, StartedMove>,
     /// The reasons for the most recently recommended moves.
     advised: BTreeSet<Reason>,
     notes: Vec<String>,
@@ -69,7 +69,7 @@ impl Journal {
             None => info!(partition = %one.name, bytes = one.bytes(), elapsed_ms = now_ms - since_ms, "the balancer has finished a move"),
         }
         let copied = if problem.is_none() { one.bytes() } else { copied };
-        self.node.balancer_status.shown().add_ended(Begun { one, since_ms, copied, problem }, now_ms, self.node.clock.now_ms());
+        self.node.balancer_status.shown().add_ended(StartedMove { one, since_ms, copied, problem }, now_ms, self.node.clock.now_ms());
     }
 
     /// Publishes the balancer's status after a round.
@@ -81,15 +81,15 @@ impl Journal {
                     let (partition, to, reason) = (&one.name, one.destinations(), one.reason);
                     info!(%partition, from = ?one.from, to, bytes = one.bytes(), %reason, "the balancer moves a partition");
                 }
-                Begun { one: one.clone(), since_ms: now_ms, copied: 0, problem: None }
+                StartedMove { one: one.clone(), since_ms: now_ms, copied: 0, problem: None }
             });
             let problem = begun.problem.filter(|_| balancer.is_stalled(&one.name));
-            self.begun.insert(one.name.clone(), Begun { copied: copied.iter().copied().fold(0, u64::saturating_add), problem, ..begun });
+            self.begun.insert(one.name.clone(), StartedMove { copied: copied.iter().copied().fold(0, u64::saturating_add), problem, ..begun });
         }
         let planned = balancer.waiting();
         let reasons: BTreeSet<Reason> = planned.iter().filter(|_| !rules.acts()).map(|it| it.reason).collect_set();
         if let Some(reason) = reasons.difference(&self.advised).next() {
-            let advice = if rules.is_paused { "'ottla cluster balancer resume' lets it go on" } else { TO_ACT };
+            let advice = if rules.is_paused { "'ottla cluster balancer resume' lets it go on" } else { ENABLE_HINT };
             let text = format!(
                 "the balancer advises {} ({reason}), which 'ottla cluster balancer status' shows; {advice}",
                 counted(planned.len())
@@ -98,12 +98,12 @@ impl Journal {
         }
         notes.iter().filter(|note| !self.notes.contains(note)).for_each(|note| info!("{note}"));
         (self.advised, self.notes) = (reasons, notes.clone());
-        self.node.balancer_status.shown().sight = Some(Sight {
+        self.node.balancer_status.shown().sight = Some(RoundSummary {
             moving: self.begun.values().cloned().collect(),
-            planned: planned.iter().take(LISTED).cloned().collect(),
+            planned: planned.iter().take(MAX_LISTED).cloned().collect(),
             planned_moves: planned.len(),
             planned_bytes: planned.iter().map(Move::bytes).fold(0, u64::saturating_add),
-            unmended: balancer.hindrances().to_vec(),
+            unresolved: balancer.problems().to_vec(),
             timers: balancer.timers().map(|(loss, at)| (loss, millis(at))).collect(),
             notes,
         });

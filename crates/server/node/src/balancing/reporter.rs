@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_balance::marks::DIRECTORY;
-use ottla_control_plane::balancing::poll::{Answer, Directory, Order, Poll, Replica, Report};
+use ottla_control_plane::balancing::poll::{PollResponse, Directory, BrokerCommand, Poll, Replica, Report};
 use ottla_control_plane::config::balancer::comparison_rate;
 use ottla_control_plane::controller_link::link::QuorumLeader;
 use ottla_data_plane::context::Broker;
@@ -24,7 +24,7 @@ use crate::handlers::{alter_replica_log_dirs, describe_log_dirs};
 
 const RETRY: Duration = Duration::from_secs(1);
 /// How long a command waits for the metadata it depends on. Short enough to report in time.
-const METADATA_WITHIN: Duration = Duration::from_secs(2);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped, or the quorum has ended.
 pub(crate) async fn run(broker: Arc<Broker>) {
@@ -62,9 +62,9 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
     loop {
         let poll = Poll { broker_id: broker.node_id(), broker_epoch: broker.controller.broker_epoch(), report: report.take() };
         let answer = match &leader.address {
-            _ if leader.id == broker.node_id() => broker.balancer_desk.answer(poll, &broker.image()).await.0,
+            _ if leader.id == broker.node_id() => broker.balancer_polls.answer(poll, &broker.image()).await.0,
             Some(address) => match broker.controller.poll(address, &poll.to_request()).await {
-                Some(response) => Answer::in_response(&response).0,
+                Some(response) => PollResponse::in_response(&response).0,
                 None => Err(ErrorCode::NetworkException),
             },
             None => Err(ErrorCode::UnsupportedVersion),
@@ -73,10 +73,10 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
             Ok(None) => {}
             Ok(Some(order)) => {
                 let caught_up = broker.metadata.wait_for(|image| image.provenance.offset >= order.metadata_offset);
-                let lags = timeout(METADATA_WITHIN, caught_up).await.is_err();
+                let lags = timeout(METADATA_TIMEOUT, caught_up).await.is_err();
                 deletes_strays.send_replace(order.deletes_strays.filter(|_| !lags));
                 let broker = Arc::clone(broker);
-                report = spawn_blocking(move || carry_out(&broker, order, lags)).await.ok();
+                report = spawn_blocking(move || execute(&broker, order, lags)).await.ok();
             }
             Err(ErrorCode::UnsupportedVersion) => std::future::pending().await,
             // The heartbeat task already logs controller failures.
@@ -86,7 +86,7 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
 }
 
 /// Executes a command. `lags` means its metadata is missing, so a move would start unthrottled.
-fn carry_out(broker: &Broker, order: Order, lags: bool) -> Report {
+fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> Report {
     let mut error_codes = Vec::new();
     for (name, path) in &order.directories {
         let name = TopicPartition::new(&*name.topic, name.partition);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use indicatif::HumanBytes;
 use ottla_balance::{Balancer, Meter, Mode, Move, Name, Round, Timers};
 use ottla_control_plane::balancing::poll::{Directory, Report};
-use ottla_control_plane::balancing::status::{Shown, millis};
+use ottla_control_plane::balancing::status::{BalancerStatus, millis};
 use ottla_control_plane::config::balancer::{BalancerConfig, stored_bits};
 use ottla_controller::balancer::{BalancerOutcome, BalancerStep, Reassignment, StoredSettings, Throttles, stored_settings};
 use ottla_data_plane::context::Node;
@@ -24,7 +24,7 @@ use tracing::error;
 
 use super::journal::Journal;
 use super::survey;
-use super::throttles::{self, Needs};
+use super::throttles::{self, ThrottleNeeds};
 
 /// The pause after a round that started moves. Leader changes complete in the next round.
 const SHORT_PAUSE: Duration = Duration::from_millis(200);
@@ -32,7 +32,7 @@ const SHORT_PAUSE: Duration = Duration::from_millis(200);
 const BUSY_PAUSE_EACH: Duration = Duration::from_micros(20);
 const IDLE_PAUSE_EACH: Duration = Duration::from_millis(1);
 /// The minimum size of stray logs that is reported to the operator.
-const NOTEWORTHY_BYTES: u64 = 1 << 20;
+const MIN_REPORTED_BYTES: u64 = 1 << 20;
 /// A round that takes longer is shown as stalled.
 const OVERDUE: Duration = Duration::from_secs(60);
 
@@ -44,9 +44,9 @@ pub(crate) async fn run(node: Arc<Node>) {
             biased;
             _ = shutdown.wait_for(is_stopping) => true,
             has_ended = async { leader.wait_for(|now| (now.id, now.epoch) != (known.id, known.epoch)).await.is_err() } => has_ended,
-            () = async { Rounds::new(&node, known.epoch).run().await }, if known.id == node.node_id() => false,
+            () = async { BalancerLoop::new(&node, known.epoch).run().await }, if known.id == node.node_id() => false,
         };
-        *node.balancer_status.shown() = Shown::default();
+        *node.balancer_status.shown() = BalancerStatus::default();
         if has_ended {
             return;
         }
@@ -54,15 +54,15 @@ pub(crate) async fn run(node: Arc<Node>) {
 }
 
 /// The state whose change triggers a round: settings, and brokers' epochs, states and directories.
-type Outline = (StoredSettings, Vec<(i32, i64, bool, Vec<Uuid>, Option<Vec<Uuid>>)>);
+type RoundTrigger = (StoredSettings, Vec<(i32, i64, bool, Vec<Uuid>, Option<Vec<Uuid>>)>);
 
-fn outline(image: &MetadataImage) -> Outline {
+fn round_trigger(image: &MetadataImage) -> RoundTrigger {
     let broker = |it: &Arc<BrokerRegistration>| (it.id, it.epoch, it.is_active(), it.directories.clone(), it.cordoned_directories.clone());
     (stored_settings(image), image.cluster.brokers.values().map(broker).collect())
 }
 
 /// Returns whether any replica could go anywhere else.
-fn has_choice(image: &MetadataImage) -> bool {
+fn can_move_replicas(image: &MetadataImage) -> bool {
     image.cluster.brokers.len() > 1 || image.cluster.brokers.values().any(|broker| broker.directories.len() > 1)
 }
 
@@ -70,7 +70,7 @@ fn stray_notes(reports: &BTreeMap<i32, Report>, config: &BalancerConfig) -> impl
     let could_delete = config.rules.acts() && !config.deletes_strays();
     let hint = if could_delete { ", or see balancer.delete.strays" } else { "" };
     let directories = reports.iter().flat_map(|(id, report)| report.directories.iter().map(move |it| (id, it)));
-    directories.filter(|(_, it)| it.stray_bytes >= NOTEWORTHY_BYTES).map(move |(id, Directory { stray_bytes, path, .. })| {
+    directories.filter(|(_, it)| it.stray_bytes >= MIN_REPORTED_BYTES).map(move |(id, Directory { stray_bytes, path, .. })| {
         let size = HumanBytes(*stray_bytes);
         format!(
             "broker {id} has {size} of former replicas in {path}/*-stray, which take room; delete them unless you need their records{hint}"
@@ -82,7 +82,7 @@ fn reassignment(one: &Move) -> Reassignment {
     Reassignment { name: one.name.clone(), from: one.from.clone(), to: one.to.clone() }
 }
 
-struct Rounds {
+struct BalancerLoop {
     node: Arc<Node>,
     balancer: Balancer,
     meter: Meter,
@@ -91,14 +91,14 @@ struct Rounds {
     /// What `config` was made from.
     stored: Option<StoredSettings>,
     /// The time of the last round.
-    looked_at: Duration,
+    last_round_at: Duration,
 }
 
-impl Rounds {
-    fn new(node: &Arc<Node>, epoch: i32) -> Rounds {
-        node.balancer_desk.open(epoch);
-        let (balancer, meter, config, stored, looked_at) = Default::default();
-        Rounds { node: Arc::clone(node), balancer, meter, journal: Journal::new(Arc::clone(node)), config, stored, looked_at }
+impl BalancerLoop {
+    fn new(node: &Arc<Node>, epoch: i32) -> BalancerLoop {
+        node.balancer_polls.open(epoch);
+        let (balancer, meter, config, stored, last_round_at) = Default::default();
+        BalancerLoop { node: Arc::clone(node), balancer, meter, journal: Journal::new(Arc::clone(node)), config, stored, last_round_at }
     }
 
     fn now(&self) -> Duration {
@@ -119,10 +119,10 @@ impl Rounds {
         }
         loop {
             let image = self.node.image();
-            let seen = outline(&image);
+            let seen = round_trigger(&image);
             self.configure(&seen.0);
-            let has_work = self.balancer.running().next().is_some() || throttles::are_left(&image);
-            let pause = if has_work || (self.config.rules.mode != Mode::Off && has_choice(&image)) {
+            let has_work = self.balancer.running().next().is_some() || throttles::has_leftovers(&image);
+            let pause = if has_work || (self.config.rules.mode != Mode::Off && can_move_replicas(&image)) {
                 drop(image);
                 let outcome = self.round().await;
                 self.journal.set_failure(outcome.as_ref().err().cloned());
@@ -135,7 +135,7 @@ impl Rounds {
                 Duration::from_secs(3600)
             };
             self.expect_round(pause);
-            let _ = timeout(pause, self.node.metadata.wait_for(|image| outline(image) != seen)).await;
+            let _ = timeout(pause, self.node.metadata.wait_for(|image| round_trigger(image) != seen)).await;
         }
     }
 
@@ -164,10 +164,10 @@ impl Rounds {
     async fn round(&mut self) -> Result<Duration, String> {
         let running = self.node.image().cluster.brokers.values().filter(|it| it.is_active()).map(|it| (it.id, Vec::new())).collect();
         let reports = Arc::new(self.ask(running).await);
-        let Round { cancel, take_back, begin, elect, events, do_others_move } = self.decide(Arc::clone(&reports)).await?;
+        let Round { cancel, take_back, begin, elect, events, has_other_moves } = self.decide(Arc::clone(&reports)).await?;
         self.journal.tell(events, self.config.rules);
         let changes = !(cancel.is_empty() && begin.is_empty() && elect.is_empty());
-        let (mut notes, unthrottled) = match self.throttle(&reports, do_others_move).await {
+        let (mut notes, unthrottled) = match self.throttle(&reports, has_other_moves).await {
             Ok(both) => both,
             Err(failure) => {
                 begin.iter().for_each(|one| self.balancer.withdraw(&one.name));
@@ -188,7 +188,7 @@ impl Rounds {
             (_, true) => Timers::BUSY_PAUSE.max(BUSY_PAUSE_EACH * partitions),
             _ => self.config.timers.idle_pause().max(IDLE_PAUSE_EACH * partitions),
         };
-        Ok(self.balancer.next_timer(self.looked_at).map_or(pause, |at| pause.min(at.saturating_sub(self.now()))))
+        Ok(self.balancer.next_timer(self.last_round_at).map_or(pause, |at| pause.min(at.saturating_sub(self.now()))))
     }
 
     async fn decide(&mut self, reports: Arc<BTreeMap<i32, Report>>) -> Result<Round, String> {
@@ -198,7 +198,7 @@ impl Rounds {
             let cluster = survey::cluster((&image, &reports), &config, min_isr, &mut meter, now);
             (balancer.round(now, &cluster), balancer, meter)
         });
-        self.looked_at = now;
+        self.last_round_at = now;
         let (round, balancer, meter) = decided.await.map_err(|_| {
             self.start_over();
             "its plan has failed; please report this with the controller's log"
@@ -210,7 +210,7 @@ impl Rounds {
     async fn ask(&self, orders: BTreeMap<i32, Vec<(Name, String)>>) -> BTreeMap<i32, Report> {
         let metadata_offset = self.node.image().provenance.offset;
         let deletes_strays = self.stored.as_ref().filter(|_| self.config.deletes_strays()).map(stored_bits);
-        self.node.balancer_desk.ask(orders, deletes_strays, metadata_offset).await
+        self.node.balancer_polls.ask(orders, deletes_strays, metadata_offset).await
     }
 
     async fn step(&self, step: BalancerStep) -> Result<BalancerOutcome, String> {
@@ -222,10 +222,10 @@ impl Rounds {
     async fn throttle(
         &self,
         reports: &BTreeMap<i32, Report>,
-        do_others_move: bool,
+        has_other_moves: bool,
     ) -> Result<(Vec<String>, BTreeMap<String, String>), String> {
         let moves = self.balancer.running().map(|(one, _)| one).collect();
-        let needs = Needs { moves, bytes_per_second: self.config.bytes_per_second, do_others_move };
+        let needs = ThrottleNeeds { moves, bytes_per_second: self.config.bytes_per_second, has_other_moves };
         let (changes, mut notes) = throttles::changes(&self.node.image(), reports, &needs);
         if changes == Throttles::default() {
             return Ok((notes, BTreeMap::new()));

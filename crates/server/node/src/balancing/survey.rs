@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_balance::marks::{self, FOLLOWER, LISTS, OF_CONTROLLER};
-use ottla_balance::{Broker, Cause, Cluster, Directory, Meter, Name, Partition, Stored};
+use ottla_balance::marks::{self, FOLLOWER, LISTS, CONTROLLER_MARK};
+use ottla_balance::{Broker, Cause, Cluster, Directory, Meter, Name, Partition, StoredReplica};
 use ottla_control_plane::balancing::poll::{self, Report};
 use ottla_control_plane::config::balancer::BalancerConfig;
 use ottla_controller::balancer::before_and_after;
@@ -14,7 +14,7 @@ use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_wire::internal::Collect;
 
 /// The brokers that move each partition between their directories.
-type Shifts<'a> = BTreeMap<(&'a str, i32), Vec<i32>>;
+type DirMoves<'a> = BTreeMap<(&'a str, i32), Vec<i32>>;
 
 /// Builds the cluster model. `min_isr` is this node's default; `meter` is fed the leaders' offsets.
 pub(super) fn cluster(
@@ -24,7 +24,7 @@ pub(super) fn cluster(
     meter: &mut Meter,
     now: Duration,
 ) -> Cluster {
-    let mut shifts = Shifts::new();
+    let mut shifts = DirMoves::new();
     for (id, (topic, replicas)) in
         reports.iter().flat_map(|(id, it)| it.directories.iter().flat_map(|it| &it.topics).map(move |it| (*id, it)))
     {
@@ -46,12 +46,12 @@ pub(super) fn cluster(
     cluster
 }
 
-fn partitions(image: &MetadataImage, config: &BalancerConfig, default_min_isr: usize, shifts: &Shifts<'_>) -> Vec<Partition> {
+fn partitions(image: &MetadataImage, config: &BalancerConfig, default_min_isr: usize, shifts: &DirMoves<'_>) -> Vec<Partition> {
     let mut partitions = Vec::with_capacity(image.topics.iter().map(|topic| topic.partition_count()).sum());
     for topic in image.topics.iter() {
         let configs = image.configs.resource(&ConfigResource::topic(&topic.name));
         let value = |name: &str| configs.and_then(|configs| configs.get(name)).map_or("", |text| text.trim());
-        let own = marks::entries(value(FOLLOWER.replicas)).filter(|entry| marks::is_own(OF_CONTROLLER, entry));
+        let own = marks::entries(value(FOLLOWER.replicas)).filter(|entry| marks::is_own(CONTROLLER_MARK, entry));
         let marked: BTreeSet<(i32, i32)> = own.filter_map(marks::numbers).collect_set();
         let unthrottled = LISTS.into_iter().any(|list| marks::is_all(value(list))).then_some(Cause::ThrottlesAll);
         let (name, is_excluded) = (Arc::<str>::from(topic.name.as_str()), config.excludes(&topic.name));
@@ -81,7 +81,7 @@ fn directory(cluster: &Cluster, id: i32, it: &poll::Directory, meter: &mut Meter
     let mut replicas = Vec::new();
     for (topic, replica) in it.topics.iter().flat_map(|(topic, replicas)| replicas.iter().map(move |it| (topic, it))) {
         let Some(at) = cluster.position(topic, replica.partition) else { continue };
-        replicas.push(Stored { partition: at, size: replica.size, is_future: replica.is_future });
+        replicas.push(StoredReplica { partition: at, size: replica.size, is_future: replica.is_future });
         let partition = &cluster.partitions()[at];
         if partition.leader == Some(id) && !replica.is_future && replica.size > 0 {
             meter.observe(now, &partition.name, replica.start..replica.end, replica.size);

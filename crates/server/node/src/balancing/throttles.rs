@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_balance::Move;
-use ottla_balance::marks::{self, DIRECTORY, LISTS, OF_CONTROLLER, SIDES, Side};
+use ottla_balance::marks::{self, DIRECTORY, LISTS, CONTROLLER_MARK, SIDES, Side};
 use ottla_control_plane::balancing::poll::Report;
 use ottla_controller::balancer::Throttles;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_wire::internal::Collect;
 
 /// The prefix of the broker id in a throttle entry that marks a move between log directories.
-const OF_SHIFT: &str = "0";
+const DIR_MOVE_PREFIX: &str = "0";
 
 /// Returns each broker that sends or receives a copy of a move.
 fn sides(one: &Move) -> impl Iterator<Item = (i32, Side)> {
@@ -33,44 +33,44 @@ fn lists(image: &MetadataImage) -> impl Iterator<Item = (&str, &'static str, &st
 fn own_rates(image: &MetadataImage) -> impl Iterator<Item = (i32, &'static str)> {
     let brokers = image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Broker);
     brokers.flat_map(|(broker, configs)| {
-        let is_own = |side: &Side| configs.get(side.rate).is_some_and(|rate| marks::mark(rate) == OF_CONTROLLER);
+        let is_own = |side: &Side| configs.get(side.rate).is_some_and(|rate| marks::mark(rate) == CONTROLLER_MARK);
         SIDES.into_iter().filter(is_own).filter_map(|side| Some((broker.name.parse().ok()?, side.rate)))
     })
 }
 
 /// Returns an entry's broker if it has not reported, and so may still be moving that replica.
-fn unreported_shift(image: &MetadataImage, reports: &BTreeMap<i32, Report>, topic: &str, entry: &str) -> Option<i32> {
-    let (partition, id) = marks::numbers(entry).filter(|_| entry.split_once(':').is_some_and(|(_, id)| marks::mark(id) == OF_SHIFT))?;
+fn unreported_dir_move(image: &MetadataImage, reports: &BTreeMap<i32, Report>, topic: &str, entry: &str) -> Option<i32> {
+    let (partition, id) = marks::numbers(entry).filter(|_| entry.split_once(':').is_some_and(|(_, id)| marks::mark(id) == DIR_MOVE_PREFIX))?;
     let has_reported = image.cluster.is_active(id) && reports.get(&id).is_some_and(|it| !it.directories.is_empty());
     (!has_reported && image.topics.partition(topic, partition)?.replicas.contains(&id)).then_some(id)
 }
 
 /// Returns whether a balancer has left throttles, and so perhaps moves.
-pub(super) fn are_left(image: &MetadataImage) -> bool {
-    own_rates(image).next().is_some() || lists(image).any(|(.., list)| marks::entries(list).any(|it| marks::is_own(OF_CONTROLLER, it)))
+pub(super) fn has_leftovers(image: &MetadataImage) -> bool {
+    own_rates(image).next().is_some() || lists(image).any(|(.., list)| marks::entries(list).any(|it| marks::is_own(CONTROLLER_MARK, it)))
 }
 
-pub(super) struct Needs<'a> {
+pub(super) struct ThrottleNeeds<'a> {
     pub(super) moves: Vec<&'a Move>,
     pub(super) bytes_per_second: u64,
-    pub(super) do_others_move: bool,
+    pub(super) has_other_moves: bool,
 }
 
 /// Returns the throttle changes, and a note for each foreign rate that overrides the balancer's.
-pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, Report>, needs: &Needs<'_>) -> (Throttles, Vec<String>) {
+pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, Report>, needs: &ThrottleNeeds<'_>) -> (Throttles, Vec<String>) {
     let (mut changes, mut rates, mut notes) = (Throttles::default(), BTreeSet::new(), Vec::new());
     for one in needs.moves.iter().filter(|one| image.topics.topic(&one.name.topic).is_some()) {
         for (id, side) in sides(one) {
-            let entry = format!("{OF_CONTROLLER}{}:{}{id}", one.name.partition, if side == DIRECTORY { OF_SHIFT } else { "" });
+            let entry = format!("{CONTROLLER_MARK}{}:{}{id}", one.name.partition, if side == DIRECTORY { DIR_MOVE_PREFIX } else { "" });
             changes.lists.entry((one.name.topic.to_string(), side.replicas)).or_default().insert(entry);
             rates.extend((side == DIRECTORY || image.cluster.is_active(id)).then_some((id, side.rate)));
         }
     }
     for (topic, name, list) in lists(image) {
-        let own: BTreeSet<String> = marks::entries(list).filter(|it| marks::is_own(OF_CONTROLLER, it)).map(str::to_owned).collect_set();
+        let own: BTreeSet<String> = marks::entries(list).filter(|it| marks::is_own(CONTROLLER_MARK, it)).map(str::to_owned).collect_set();
         let key = (topic.to_owned(), name);
         let wanted = changes.lists.entry(key.clone()).or_default();
-        for (entry, id) in own.iter().filter_map(|entry| Some((entry, unreported_shift(image, reports, topic, entry)?))) {
+        for (entry, id) in own.iter().filter_map(|entry| Some((entry, unreported_dir_move(image, reports, topic, entry)?))) {
             wanted.insert(entry.clone());
             rates.insert((id, DIRECTORY.rate));
         }
@@ -79,11 +79,11 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, Report>, ne
         }
     }
     // Reassignments that others started may rely on the rates.
-    changes.rates.extend(own_rates(image).filter(|rate| !needs.do_others_move && !rates.contains(rate)).map(|rate| (rate, None)));
-    let wanted = format!("{OF_CONTROLLER}{}", needs.bytes_per_second);
+    changes.rates.extend(own_rates(image).filter(|rate| !needs.has_other_moves && !rates.contains(rate)).map(|rate| (rate, None)));
+    let wanted = format!("{CONTROLLER_MARK}{}", needs.bytes_per_second);
     for (id, name) in rates {
         let present = image.configs.value(&ConfigResource::broker(id), name);
-        let (own, foreign) = (present.filter(|it| marks::mark(it) == OF_CONTROLLER), present.filter(|it| marks::mark(it) != OF_CONTROLLER));
+        let (own, foreign) = (present.filter(|it| marks::mark(it) == CONTROLLER_MARK), present.filter(|it| marks::mark(it) != CONTROLLER_MARK));
         let is_in_file = name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
         if is_in_file || foreign.or(image.configs.value(&ConfigResource::broker_default(), name)).is_some() {
             notes.push(format!("broker {id} has its own {name}, which counts instead of balancer.throttle.bytes.per.second"));

@@ -9,7 +9,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use ottla_wire::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use crate::alter_configs::{Alteration, Change, Via, authorize, complete, preprocess};
+use crate::alter_configs::{Alteration, Change, RequestRoute, authorize, complete, preprocess};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let alterations: Vec<Alteration<'_>> = request
@@ -28,7 +28,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterConf
         .collect();
     let image = node.image();
     let verdicts =
-        preprocess(&node.dynamic_config, Via::of(ctx, &image), &alterations, &|it| authorize(node.access(ctx), ctx.listener_kind, it));
+        preprocess(&node.dynamic_config, RequestRoute::of(ctx, &image), &alterations, &|it| authorize(node.access(ctx), ctx.listener_kind, it));
     let mut remaining = AlterConfigsRequest { resources: Vec::new(), validate_only: request.validate_only, ..Default::default() };
     remaining.resources.extend(request.resources.iter().zip(&verdicts).filter(|(_, verdict)| verdict.is_none()).map(|(it, _)| it.clone()));
     let answers = match remaining.resources.is_empty() {

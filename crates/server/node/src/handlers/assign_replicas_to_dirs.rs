@@ -10,7 +10,7 @@ use ottla_wire::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicas
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse {
     if let Some(poll) = Poll::in_request(&request) {
-        return node.balancer_desk.answer(poll, &node.image()).await.into_response();
+        return node.balancer_polls.answer(poll, &node.image()).await.into_response();
     }
     node.controller.on_behalf_of(ctx).assign_replicas_to_directories(request).await
 }

@@ -14,7 +14,7 @@ use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::share::groups;
 use ottla_server_common::request_context::RequestContext;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_wire::protocol::acls::AclOperation::Delete;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -26,7 +26,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     let denied = broker.access(ctx).take_denied(Delete, &mut request.groups_names, |id| Resource::group(id));
     let (mut results, mut groups) = (Vec::new(), Vec::new());
     let prepare = |group_id: String| async move { (groups::prepare_deletion(broker, &group_id).await, group_id) };
-    for (prepared, group_id) in side_by_side(request.groups_names, prepare).await {
+    for (prepared, group_id) in run_concurrently(request.groups_names, prepare).await {
         match prepared {
             Ok(()) => groups.push(group_id),
             Err(error) => results.push(DeletableGroupResult { group_id, error_code: error.code(), ..Default::default() }),

@@ -17,7 +17,7 @@ use ottla_data_plane::context::Broker;
 use ottla_replication::partition::Partition;
 use ottla_replication::waiters::Waiter;
 use ottla_server_common::request_context::RequestContext;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_wire::common::topic_name;
 use ottla_wire::protocol::acls::AclOperation::Delete;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -73,7 +73,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             backups.store_log_starts(Duration::from_millis(u64::try_from(timeout_ms / 2).unwrap_or(0))).await;
         }
     };
-    let store = side_by_side(tiered, |deletion: Pending| async move {
+    let store = run_concurrently(tiered, |deletion: Pending| async move {
         let error = Box::pin(broker.tiering.as_ref()?.confirm_deletion(&deletion.partition, deletion.offset)).await.err()?;
         Some((deletion, error))
     });

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_matches_by_name_by_default_and_by_being_there() {
+    fn filters_match_exact_default_and_any_specified_names() {
         let all = found(false, &[]).expect("valid");
         assert_eq!(all.len(), 5);
         assert_eq!(found(false, &[(USER, MATCH_EXACT, Some("u"))]).expect("valid"), ["client-id=c,user=u", "user=u"]);

@@ -14,7 +14,7 @@ use ottla_data_plane::access::{Access, Resource};
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::coordinators::end_offsets::end_offsets;
 use ottla_server_common::request_context::RequestContext;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::AclOperation::Describe;
@@ -33,7 +33,7 @@ pub(crate) async fn handle(
     ctx: &RequestContext,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
-    let groups = side_by_side(request.groups, |group| async move {
+    let groups = run_concurrently(request.groups, |group| async move {
         let group_id = group.group_id.clone();
         let described = match broker.share_groups_enabled() {
             true => describe(broker, broker.access(ctx), group).await,
@@ -86,8 +86,8 @@ async fn describe(
         }
     }
     let group_id = &group.group_id;
-    let described = side_by_side(Vec::from_iter(wanted), |(topic_id, (topic_name, indexes))| async move {
-        let partitions = side_by_side(indexes, |partition| async move {
+    let described = run_concurrently(Vec::from_iter(wanted), |(topic_id, (topic_name, indexes))| async move {
+        let partitions = run_concurrently(indexes, |partition| async move {
             (partition, read_summary(broker, &SharePartitionKey { group_id: group_id.clone(), topic_id, partition }).await)
         });
         let partitions = with_lag(broker, &topic_name, partitions.await).await;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
 use ottla_server_common::request_context::RequestContext;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::messages::describe_transactions_response::TransactionState;
 use ottla_wire::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
@@ -17,7 +17,7 @@ pub(crate) async fn handle(
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let access = broker.access(ctx);
-    let states = side_by_side(request.transactional_ids, |transactional_id| async move {
+    let states = run_concurrently(request.transactional_ids, |transactional_id| async move {
         let mut state = match access.check(Describe, Resource::transactional_id(&transactional_id)) {
             Ok(()) => broker.transactions.describe_transaction(transactional_id).await,
             Err(error) => TransactionState { transactional_id, error_code: error.code(), ..Default::default() },

@@ -227,7 +227,7 @@ async fn a_waiting_request_reads_only_the_partition_that_gets_a_record() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_log_start_is_told() {
+async fn a_new_log_start_offset_is_reported() {
     let leader = Leader::start().await;
     let mut sessions = leader.sessions().await;
     for (index, is_retention) in [(1, false), (2, true)] {
@@ -320,7 +320,7 @@ async fn a_late_request_of_the_follower_is_corrected_by_its_session() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_of_a_follower_learns_that_the_log_was_cut() {
+async fn a_consumer_of_a_follower_detects_log_truncation() {
     let leader = Leader::start().await;
     let mut sessions = leader.sessions().await;
     leader.pass_record(3, &mut sessions).await;
@@ -349,7 +349,7 @@ async fn a_follower_that_knows_a_leader_epoch_first_waits_a_moment_for_the_leade
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_ends_its_wait_and_keeps_its_session() {
+async fn a_follower_can_end_its_long_poll_without_losing_its_session() {
     let leader = Leader::start().await;
     let [mut follower, _] = leader.sessions().await;
     let (broker, id) = (follower.broker, follower.id);

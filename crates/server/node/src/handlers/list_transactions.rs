@@ -22,7 +22,7 @@ const PATTERN_SIZE_LIMIT_BYTES: usize = 1 << 20;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ListTransactionsRequest) -> ListTransactionsResponse {
     let failed = |error: ErrorCode| ListTransactionsResponse { error_code: error.code(), ..Default::default() };
-    let pattern = match request.transactional_id_pattern.filter(|pattern| !pattern.is_empty()).map(|it| whole(&it)).transpose() {
+    let pattern = match request.transactional_id_pattern.filter(|pattern| !pattern.is_empty()).map(|it| anchored_regex(&it)).transpose() {
         Ok(pattern) => pattern,
         Err(_) => return failed(ErrorCode::InvalidRegularExpression),
     };
@@ -56,7 +56,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
 }
 
 /// Compiles an expression that must match a whole string.
-fn whole(pattern: &str) -> Result<Regex, regex::Error> {
+fn anchored_regex(pattern: &str) -> Result<Regex, regex::Error> {
     // Compile it alone first: the wrapping parentheses could make a pattern such as `)|(` valid.
     let compile = |pattern: &str| regex::RegexBuilder::new(pattern).size_limit(PATTERN_SIZE_LIMIT_BYTES).build();
     compile(pattern)?;
@@ -68,10 +68,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_is_for_the_whole_id() {
-        let pattern = whole("a|b+").expect("valid");
+    fn a_pattern_must_match_the_whole_transactional_id() {
+        let pattern = anchored_regex("a|b+").expect("valid");
         assert!(pattern.is_match("a") && pattern.is_match("bb"));
         assert!(!pattern.is_match("ab") && !pattern.is_match("xa"));
-        assert!(whole("(").is_err() && whole(")|(").is_err());
+        assert!(anchored_regex("(").is_err() && anchored_regex(")|(").is_err());
     }
 }

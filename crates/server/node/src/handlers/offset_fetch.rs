@@ -13,7 +13,7 @@ use std::sync::Arc;
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
 use ottla_server_common::request_context::RequestContext;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -27,7 +27,7 @@ use ottla_wire::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
     if ctx.api_version >= 8 {
         let require_stable = request.require_stable;
-        let groups = side_by_side(request.groups, |group| fetch_group(broker, ctx, group, require_stable)).await;
+        let groups = run_concurrently(request.groups, |group| fetch_group(broker, ctx, group, require_stable)).await;
         return OffsetFetchResponse { groups, ..Default::default() };
     }
     let topics = request.topics.map(|topics| {

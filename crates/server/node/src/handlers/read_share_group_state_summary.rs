@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ottla_coordinator::share::SharePartitionKey;
 use ottla_data_plane::context::Broker;
 use ottla_server_common::request_context::RequestContext;
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_wire::protocol::messages::read_share_group_state_summary_response::{PartitionResult, ReadStateSummaryResult};
 use ottla_wire::protocol::messages::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
 
@@ -23,9 +23,9 @@ pub(crate) async fn handle(
         return ReadShareGroupStateSummaryResponse::default();
     }
     let group_id = &request.group_id;
-    let results = side_by_side(request.topics, |topic| async move {
+    let results = run_concurrently(request.topics, |topic| async move {
         let topic_id = topic.topic_id;
-        let partitions = side_by_side(topic.partitions, |it| async move {
+        let partitions = run_concurrently(topic.partitions, |it| async move {
             let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition: it.partition };
             let partition = it.partition;
             match broker.share_coordinator.read_summary(key).await {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_data_plane::access::groups::described;
+use ottla_data_plane::access::groups::describe_authorized;
 use ottla_data_plane::context::Broker;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -17,6 +17,6 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         return ShareGroupDescribeResponse { groups: groups.collect(), ..Default::default() };
     }
     let describe = |ids| broker.groups.describe_share_groups(ids);
-    let groups = described(broker.access(ctx), request.group_ids, request.include_authorized_operations, describe).await;
+    let groups = describe_authorized(broker.access(ctx), request.group_ids, request.include_authorized_operations, describe).await;
     ShareGroupDescribeResponse { groups, ..Default::default() }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use ottla_data_plane::access::groups::described;
+use ottla_data_plane::access::groups::describe_authorized;
 use ottla_data_plane::context::Broker;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -18,7 +18,7 @@ pub(crate) async fn handle(
 ) -> StreamsGroupDescribeResponse {
     let groups = if broker.groups.is_streams_protocol_enabled() {
         let describe = |ids| broker.groups.describe_streams_groups(ids, request.include_topology_description);
-        described(broker.access(ctx), request.group_ids, request.include_authorized_operations, describe).await
+        describe_authorized(broker.access(ctx), request.group_ids, request.include_authorized_operations, describe).await
     } else {
         let error_code = ErrorCode::UnsupportedVersion.code();
         request.group_ids.into_iter().map(|group_id| DescribedGroup { group_id, error_code, ..Default::default() }).collect()

@@ -130,7 +130,7 @@ mod tests {
     use ottla_wire::protocol::messages::streams_group_heartbeat_request::Subtopology;
 
     #[test]
-    fn topics_that_no_application_may_use_are_named() {
+    fn the_error_lists_internal_and_invalid_topics() {
         let topology = |names: &[&str]| Topology {
             subtopologies: vec![Subtopology { source_topics: names.iter().map(|name| (*name).to_owned()).collect(), ..Default::default() }],
             ..Default::default()

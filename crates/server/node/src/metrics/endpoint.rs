@@ -18,22 +18,22 @@ use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
 
 use super::readiness;
-use super::scrape::{self, Subject};
+use super::scrape::{self, ScrapeTarget};
 
 /// How often the files of keys and certificates are read.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The parts of a node that the endpoint reports on. Each is set once it has started.
-pub(crate) struct Observed {
+pub(crate) struct MetricsSources {
     pub(crate) node: OnceLock<Arc<Node>>,
     pub(crate) broker: OnceLock<Arc<Broker>>,
     config: MetricsConfig,
     guard: Guard,
 }
 
-impl Observed {
+impl MetricsSources {
     /// Reads the endpoint's keys, if it has TLS.
-    pub(crate) fn new(config: &BrokerConfig) -> Result<Arc<Observed>, String> {
+    pub(crate) fn new(config: &BrokerConfig) -> Result<Arc<MetricsSources>, String> {
         let address = config.settings().text(METRICS_LISTENER).and_then(|it| Some(it.rsplit('/').next()?.rsplit_once(':')?.0.to_owned()));
         let config = MetricsConfig::of(config)?;
         let tls = config.tls.as_ref().map(|settings| ServerTls::new(settings, SecurityProtocol::Ssl)).transpose();
@@ -43,24 +43,24 @@ impl Observed {
             warn!("the password for /metrics travels unencrypted; set {METRICS_LISTENER}=https://HOST:PORT");
         }
         let guard = Guard { tls: tls.map(Arc::new), login: config.login.clone(), host: address };
-        Ok(Arc::new(Observed { node: OnceLock::new(), broker: OnceLock::new(), config, guard }))
+        Ok(Arc::new(MetricsSources { node: OnceLock::new(), broker: OnceLock::new(), config, guard }))
     }
 
     /// Answers on `listeners` until the returned tasks are dropped.
     pub(crate) fn serve(self: &Arc<Self>, listeners: Vec<TcpListener>) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         if !listeners.is_empty() {
-            tasks.spawn(boxed(metrics_port::serve(Arc::<Observed>::clone(self), self.guard.clone(), listeners)));
+            tasks.spawn(boxed(metrics_port::serve(Arc::<MetricsSources>::clone(self), self.guard.clone(), listeners)));
         }
         if let Some((tls, settings)) = self.guard.tls.clone().zip(self.config.tls.clone()) {
-            tasks.spawn(boxed(follow_renewals(tls, settings)));
+            tasks.spawn(boxed(reload_certificates(tls, settings)));
         }
         tasks
     }
 }
 
 /// Uses renewed files of keys and certificates for new connections.
-async fn follow_renewals(tls: Arc<ServerTls>, settings: Settings) {
+async fn reload_certificates(tls: Arc<ServerTls>, settings: Settings) {
     let mut logged: Option<SettingError> = None;
     loop {
         tokio::time::sleep(RELOAD_INTERVAL).await;
@@ -75,12 +75,12 @@ async fn follow_renewals(tls: Arc<ServerTls>, settings: Settings) {
     }
 }
 
-impl endpoint::Observed for Observed {
+impl endpoint::Monitored for MetricsSources {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         // The broker is set last, so its node is there too.
         let broker = self.broker.get().map(Arc::as_ref);
         let node = self.node.get().map(Arc::as_ref);
-        let subject = Subject { node, broker, tls: self.guard.tls.as_deref(), per_partition: self.config.per_partition };
+        let subject = ScrapeTarget { node, broker, tls: self.guard.tls.as_deref(), per_partition: self.config.per_partition };
         Box::pin(watched(scrape::scrape(subject, format)))
     }
 
@@ -111,7 +111,7 @@ impl endpoint::Observed for Observed {
     }
 
     fn unready(&self) -> Option<String> {
-        readiness::objection(self.node.get()?)
+        readiness::unready_reason(self.node.get()?)
     }
 
     fn report(&self, failure: Failure) {
@@ -120,7 +120,7 @@ impl endpoint::Observed for Observed {
             Failure::Connection(address, failure) => debug!(%address, "a metrics connection failed: {failure}"),
             Failure::Handshake(address, failure) => debug!(%address, "the TLS handshake of a metrics connection failed: {failure}"),
             Failure::TooLong(address) => debug!(%address, "a metrics connection took too long"),
-            Failure::Silent(address) => debug!(%address, "closed an idle metrics connection to admit a new one"),
+            Failure::Evicted(address) => debug!(%address, "closed an idle metrics connection to admit a new one"),
         }
     }
 }

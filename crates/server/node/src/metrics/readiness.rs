@@ -9,7 +9,7 @@ use ottla_data_plane::context::Node;
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
 
 /// Returns why this serving node is not ready, if it is not.
-pub(super) fn objection(node: &Node) -> Option<String> {
+pub(super) fn unready_reason(node: &Node) -> Option<String> {
     if !node.controller.is_caught_up() {
         let has_leader = node.controller.leader().borrow().id >= 0;
         let reason = if has_leader {
@@ -25,7 +25,7 @@ pub(super) fn objection(node: &Node) -> Option<String> {
 fn of_replicas(image: &MetadataImage, broker_id: i32) -> Option<String> {
     let own = image.cluster.broker(broker_id);
     let (mut behind, mut offline) = (0, 0);
-    for partition in image.topics.iter().flat_map(|topic| topic.partitions.values()).filter(|it| is_missed(it, broker_id)) {
+    for partition in image.topics.iter().flat_map(|topic| topic.partitions.values()).filter(|it| is_missing_from_isr(it, broker_id)) {
         let is_offline = own.zip(partition.directory(broker_id)).is_some_and(|(own, directory)| !own.has_online_directory(directory));
         if is_offline { offline += 1 } else { behind += 1 }
     }
@@ -37,7 +37,7 @@ fn of_replicas(image: &MetadataImage, broker_id: i32) -> Option<String> {
 }
 
 /// Returns whether a partition lacks this broker's replica in its ISR, and could have it.
-fn is_missed(partition: &PartitionRegistration, broker_id: i32) -> bool {
+fn is_missing_from_isr(partition: &PartitionRegistration, broker_id: i32) -> bool {
     // Nobody relies on a replica that a move is adding, and a move may take days. One that is being
     // removed counts, because it is needed until the new ones are in sync.
     let is_relied_on = partition.replicas.contains(&broker_id) && !partition.adding_replicas.contains(&broker_id);
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_waits_only_for_what_it_can_make_up_for() {
+    fn readiness_waits_only_for_replicas_that_can_catch_up() {
         assert_eq!(with(2, &[2, 3], &[]).as_deref(), Some("catching up: this broker is not in the ISR of 1 of its partitions"));
         assert_eq!(with(2, &[1, 2], &[]), None, "another broker is dead");
         assert_eq!(with(-1, &[3], &[]), None, "there is no leader to copy from");

@@ -21,10 +21,10 @@ use ottla_security::tls::ServerTls;
 use ottla_service::exposition::{Exposition, Format};
 
 /// How long a scrape waits for the quorum's thread, whose disk may hang.
-const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a scrape reports on.
-pub(super) struct Subject<'a> {
+pub(super) struct ScrapeTarget<'a> {
     /// `None` while the logs are loading.
     pub(super) node: Option<&'a Node>,
     /// `None` until the broker serves, and on a node that is only a controller.
@@ -36,7 +36,7 @@ pub(super) struct Subject<'a> {
 }
 
 /// Returns the text of all metrics with their current values.
-pub(super) async fn scrape(subject: Subject<'_>, format: Format) -> String {
+pub(super) async fn scrape(subject: ScrapeTarget<'_>, format: Format) -> String {
     let mut out = Exposition::new(format);
     if let Some(node) = subject.node {
         let (now, earlier) = readings(node, subject.broker);
@@ -67,7 +67,7 @@ fn readings(node: &Node, broker: Option<&Broker>) -> (Arc<Readings>, Arc<Reading
 
 /// Writes the metrics common to brokers and controllers.
 async fn of_node(out: &mut Exposition, node: &Node, serves: bool, now: &Readings, earlier: &Readings) {
-    let quorum = tokio::time::timeout(QUORUM_PATIENCE, node.controller.describe_quorum()).await.ok().flatten();
+    let quorum = tokio::time::timeout(QUORUM_TIMEOUT, node.controller.describe_quorum()).await.ok().flatten();
     let image = node.image();
     requests::requests(out, now, earlier);
     if node.config().is_broker() {

@@ -14,18 +14,18 @@ use std::sync::Arc;
 use ottla_control_plane::config::{BrokerConfig, Endpoint};
 use ottla_control_plane::quorum::BrokerOptions;
 use ottla_data_plane::context::{Broker, Role};
-use ottla_data_plane::net::listener::{self, Admissions};
+use ottla_data_plane::net::listener::{self, ConnectionLimiter};
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
-use super::endpoints::{self, Bound, Ports};
+use super::endpoints::{self, BoundListener, Ports};
 use crate::node::start_error::StartError;
 
 struct Acceptors {
     /// The role, broker or controller, that serves the listeners' requests.
     role: Role,
-    admissions: Arc<Admissions>,
+    admissions: Arc<ConnectionLimiter>,
     ports: Ports,
     /// The tasks of each listener. They hold its ports and its connections.
     open: BTreeMap<Arc<str>, JoinSet<()>>,
@@ -34,7 +34,7 @@ struct Acceptors {
 /// Accepts connections for `role` on the listeners in `bound`, which `config` asked for, and on
 /// those that later configs ask for, until the role ends. Returns when the last connection has
 /// ended.
-pub(crate) async fn run(role: Role, mut config: Arc<BrokerConfig>, bound: Vec<Bound>, admissions: Arc<Admissions>) {
+pub(crate) async fn run(role: Role, mut config: Arc<BrokerConfig>, bound: Vec<BoundListener>, admissions: Arc<ConnectionLimiter>) {
     let node = Arc::clone(role.node());
     let mut shutdown = role.shutdown_signal();
     let mut acceptors = Acceptors { role, admissions, ports: Ports::new(), open: BTreeMap::new() };
@@ -57,7 +57,7 @@ pub(crate) async fn run(role: Role, mut config: Arc<BrokerConfig>, bound: Vec<Bo
 }
 
 impl Acceptors {
-    fn accept(&mut self, bound: Bound) {
+    fn accept(&mut self, bound: BoundListener) {
         self.ports.insert(Arc::clone(&bound.name), bound.port);
         let accepting = self.open.entry(Arc::clone(&bound.name)).or_default();
         for socket in bound.sockets {
@@ -71,9 +71,9 @@ impl Acceptors {
         }
     }
 
-    async fn open(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<Bound>, StartError> {
+    async fn open(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<BoundListener>, StartError> {
         let gate = self.role.node().authentication.gate(endpoint, config).await.map_err(|error| StartError::Config(error.0))?;
-        endpoints::open_one(endpoint, gate, config, &self.ports).await?.map(Bound::listen).transpose()
+        endpoints::open_one(endpoint, gate, config, &self.ports).await?.map(BoundListener::listen).transpose()
     }
 
     /// Closes the listeners that only `old` has, and opens those that only `new` has. It tries

@@ -20,7 +20,7 @@ use super::ports::{self, Reserved, SocketOptions, host_and_port};
 use crate::node::start_error::StartError;
 
 /// A listener that has its port. Its sockets listen, or are only [`Reserved`].
-pub(crate) struct Bound<Socket = TcpListener> {
+pub(crate) struct BoundListener<Socket = TcpListener> {
     pub(crate) name: Arc<str>,
     pub(crate) kind: ListenerKind,
     /// `None` if the listener is PLAINTEXT.
@@ -29,10 +29,10 @@ pub(crate) struct Bound<Socket = TcpListener> {
     pub(crate) port: u16,
 }
 
-impl Bound<Reserved> {
-    pub(crate) fn listen(self) -> Result<Bound, StartError> {
-        let Bound { name, kind, gate, sockets, port } = self;
-        Ok(Bound { name, kind, gate, sockets: listen(sockets)?, port })
+impl BoundListener<Reserved> {
+    pub(crate) fn listen(self) -> Result<BoundListener, StartError> {
+        let BoundListener { name, kind, gate, sockets, port } = self;
+        Ok(BoundListener { name, kind, gate, sockets: listen(sockets)?, port })
     }
 }
 
@@ -53,7 +53,7 @@ pub(crate) async fn open(
     configs: &DynamicConfig,
     authentication: &Authentication,
     is_alone: bool,
-) -> Result<(Vec<Bound<Reserved>>, Ports), StartError> {
+) -> Result<(Vec<BoundListener<Reserved>>, Ports), StartError> {
     let config = configs.static_config();
     let (mut bound, mut ports) = (Vec::new(), Ports::new());
     for endpoint in &config.listeners {
@@ -84,7 +84,7 @@ pub(crate) async fn open_one(
     gate: Option<Arc<Gate>>,
     config: &BrokerConfig,
     others: &Ports,
-) -> Result<Option<Bound<Reserved>>, StartError> {
+) -> Result<Option<BoundListener<Reserved>>, StartError> {
     let kind = kind(endpoint, config);
     let (sockets, port) = match reserve(endpoint.host.as_deref().unwrap_or_default(), endpoint.port, config, others).await {
         Err(error) if kind == ListenerKind::Controller => {
@@ -99,7 +99,7 @@ pub(crate) async fn open_one(
     if gate.is_some() {
         info!("listener {} speaks {} on port {port}", endpoint.listener, endpoint.security_protocol);
     }
-    Ok(Some(Bound { name: endpoint.listener.as_str().into(), kind, gate, sockets, port }))
+    Ok(Some(BoundListener { name: endpoint.listener.as_str().into(), kind, gate, sockets, port }))
 }
 
 pub(super) fn kind(endpoint: &Endpoint, config: &BrokerConfig) -> ListenerKind {
@@ -143,7 +143,7 @@ async fn reserve(host: &str, port: u16, config: &BrokerConfig, others: &Ports) -
     Ok((listeners, port))
 }
 
-pub(crate) struct Advertised {
+pub(crate) struct AdvertisedAddresses {
     pub(crate) brokers: Vec<image::Endpoint>,
     /// The first listener of `controller.listener.names`, if its port is open.
     pub(crate) controller: Option<VoterEndpoint>,
@@ -151,7 +151,7 @@ pub(crate) struct Advertised {
 
 /// Returns the configured host names with the open ports. A listener for all addresses is
 /// advertised with the machine's name.
-pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> Advertised {
+pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> AdvertisedAddresses {
     let is_open = |endpoint: &&Endpoint| ports.contains_key(endpoint.listener.as_str());
     let first = config.controller_listener_names.first();
     let controller = config.controller_listeners().filter(is_open).find(|endpoint| Some(&endpoint.listener) == first);
@@ -172,7 +172,7 @@ pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> Advertis
         port: port(endpoint),
         security_protocol: endpoint.security_protocol.code(),
     });
-    Advertised {
+    AdvertisedAddresses {
         brokers: brokers.collect(),
         controller: controller.map(|endpoint| VoterEndpoint { host: host(&endpoint), port: port(&endpoint), name: endpoint.listener }),
     }

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 /// How long a start waits for name servers that do not answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const DNS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the machine's own name, such as `kafka1`.
 pub(crate) fn of_machine() -> String {
@@ -25,7 +25,7 @@ pub(crate) async fn canonical() -> String {
     let name = host_name.clone();
     // A dedicated thread, as the lookup cannot be cancelled and would block runtime shutdown.
     std::thread::spawn(move || sender.send(canonical_name(&name, addresses_of, name_of)));
-    match tokio::time::timeout(PATIENCE, receiver).await {
+    match tokio::time::timeout(DNS_TIMEOUT, receiver).await {
         Ok(Ok(Some(canonical))) => canonical,
         Ok(_) => {
             warn!("this machine's name, {host_name}, does not resolve: clients are told localhost unless advertised.listeners is set");
@@ -77,19 +77,19 @@ mod tests {
     }
 
     #[test]
-    fn the_full_name_is_told_when_it_leads_back() {
+    fn the_fqdn_is_advertised_if_it_resolves_to_the_same_address() {
         assert_eq!(canonical_name("kafka1", names, |_| Some("kafka1.example.com".to_owned())).as_deref(), Some("kafka1.example.com"));
         assert_eq!(canonical_name("kafka1", names, |_| Some("old.example.com".to_owned())).as_deref(), Some("kafka1"));
     }
 
     #[test]
-    fn without_a_full_name_the_hosts_own_name_is_told() {
+    fn the_host_name_is_advertised_without_an_fqdn() {
         assert_eq!(canonical_name("kafka1", names, |_| None).as_deref(), Some("kafka1"));
         assert_eq!(canonical_name("kafka1", names, |_| Some("localhost".to_owned())).as_deref(), Some("kafka1"));
     }
 
     #[test]
-    fn a_name_that_does_not_resolve_is_not_told() {
+    fn an_unresolvable_name_is_not_advertised() {
         assert_eq!(canonical_name("elsewhere", names, |_| None), None);
     }
 

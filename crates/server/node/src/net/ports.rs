@@ -105,8 +105,8 @@ fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<
         }
         match reserve(address, options) {
             Ok(listener) => listeners.push(listener),
-            Err(error) if error.kind() == ErrorKind::AddrInUse => return Err(explained(&error, address, addresses.len() == 1)),
-            Err(error) => drop(failure.get_or_insert_with(|| explained(&error, address, addresses.len() == 1))),
+            Err(error) if error.kind() == ErrorKind::AddrInUse => return Err(explain_bind_error(&error, address, addresses.len() == 1)),
+            Err(error) => drop(failure.get_or_insert_with(|| explain_bind_error(&error, address, addresses.len() == 1))),
         }
     }
     match failure {
@@ -117,7 +117,7 @@ fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<
 }
 
 /// Returns the error with a text that names the cause.
-fn explained(error: &io::Error, address: SocketAddr, is_only: bool) -> io::Error {
+fn explain_bind_error(error: &io::Error, address: SocketAddr, is_only: bool) -> io::Error {
     let text = match error.kind() {
         ErrorKind::AddrInUse if is_only => "the address is in use (by another broker?)".to_owned(),
         ErrorKind::AddrInUse => format!("{address} is in use (by another broker?)"),
@@ -133,7 +133,7 @@ fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<Reserved> 
     let socket = match bind(address, options, false) {
         // On macOS the attempt below succeeds beside a listener on all addresses, such as the port
         // of a container, and would take its local clients.
-        Err(error) if error.kind() == ErrorKind::AddrInUse && cfg!(not(target_os = "linux")) && is_answered(address) => return Err(error),
+        Err(error) if error.kind() == ErrorKind::AddrInUse && cfg!(not(target_os = "linux")) && accepts_connections(address) => return Err(error),
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
             // `listen` shows whether only old, closing connections hold the port.
             drop(bind(address, options, true)?.listen(1)?);
@@ -147,7 +147,7 @@ fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<Reserved> 
 }
 
 /// Returns whether a program accepts connections at an address of this machine.
-fn is_answered(mut address: SocketAddr) -> bool {
+fn accepts_connections(mut address: SocketAddr) -> bool {
     if address.ip().is_unspecified() {
         address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
     }
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_of_another_machine_is_passed_over() {
+    async fn a_non_local_address_is_skipped() {
         // No machine has an address of 192.0.2.0/24, which is reserved for documentation.
         let listeners = open_all(&[address("192.0.2.1:0"), address("127.0.0.1:0")], OPTIONS).expect("one address is left");
         assert_eq!(listeners.len(), 1);
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_address_of_the_machine_is_one_broker() {
+    async fn a_wildcard_listener_uses_one_port_on_all_addresses() {
         for host in ["", "0.0.0.0", "::"] {
             let listeners = open(host, 0, OPTIONS).await.expect("a free port");
             let ports: Vec<u16> = listeners.iter().map(|listener| listener.local_addr().expect("bound").port()).collect();
@@ -219,11 +219,11 @@ mod tests {
         for (first, second) in [("0.0.0.0", "127.0.0.1"), ("127.0.0.1", "0.0.0.0")] {
             let taken = std::net::TcpListener::bind((first, 0)).expect("a port");
             let wanted = address(&format!("{second}:{}", taken.local_addr().expect("its address").port()));
-            assert!(is_answered(wanted));
+            assert!(accepts_connections(wanted));
             assert_eq!(reserve(wanted, OPTIONS).expect_err("taken").kind(), ErrorKind::AddrInUse);
         }
         let silent = reserve(address("127.0.0.1:0"), OPTIONS).expect("a port");
-        assert!(!is_answered(silent.local_addr().expect("its address")));
+        assert!(!accepts_connections(silent.local_addr().expect("its address")));
     }
 
     #[test]

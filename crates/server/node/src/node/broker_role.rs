@@ -19,7 +19,7 @@ use ottla_data_plane::coordinators::transaction::TransactionCoordinator;
 use ottla_data_plane::fetch_session::FetchSessions;
 use ottla_data_plane::inter_broker::InterBroker;
 use ottla_data_plane::metrics::telemetry::Telemetry;
-use ottla_data_plane::net::listener::Admissions;
+use ottla_data_plane::net::listener::ConnectionLimiter;
 use ottla_data_plane::remote_reads::RemoteReads;
 use ottla_data_plane::schema_validation::SchemaValidation;
 use ottla_data_plane::share::SharePartitions;
@@ -37,24 +37,24 @@ use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, warn};
 
-use super::hung_disks::{GivenUp, HungDisks};
+use super::hung_disks::{DiskAbandoned, HungDisks};
 use super::parts::NodeParts;
 use super::start_error::StartError;
 use super::startup_topics::StartupTopics;
 use super::{housekeeping, replication};
 use crate::backup::last::{self, LastBackup};
 use crate::net::acceptors;
-use crate::net::endpoints::Bound;
+use crate::net::endpoints::BoundListener;
 use crate::net::ports::Reserved;
 
 /// How long a shutdown waits for regular work on the logs that is still running.
-const HOUSEKEEPING_PATIENCE: Duration = Duration::from_secs(30);
+const HOUSEKEEPING_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long other brokers may take to take over the partitions that this one leads.
-const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(60);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a broker keeps serving after handing over its partitions, to redirect clients. A closed
 /// connection would make them search for the new leader, which takes longer.
-const FAREWELL: Duration = Duration::from_millis(100);
+const REDIRECT_GRACE: Duration = Duration::from_millis(100);
 
 /// The parts of a broker that follow the metadata. They exist before the quorum runs.
 pub(super) struct BrokerParts {
@@ -180,9 +180,9 @@ impl BrokerParts {
     pub(super) async fn start(
         self,
         node: Arc<Node>,
-        reserved: Vec<Bound<Reserved>>,
-        admissions: Arc<Admissions>,
-        given_up: GivenUp,
+        reserved: Vec<BoundListener<Reserved>>,
+        admissions: Arc<ConnectionLimiter>,
+        given_up: DiskAbandoned,
         topics: &StartupTopics,
     ) -> Result<BrokerRole, StartError> {
         let config = self.config;
@@ -197,10 +197,10 @@ impl BrokerParts {
         }
         let backups = Backups::new(&config).map(Arc::new);
         if let Some(tier) = self.tier.as_ref().filter(|_| backups.is_some()) {
-            boxed(last::take_back(tier.storage().clone(), node.cluster_id.clone(), config.node_id)).await;
+            boxed(last::clear_shutdown_record(tier.storage().clone(), node.cluster_id.clone(), config.node_id)).await;
         }
         Box::pin(topics.create_before_listening(&node)).await;
-        let bound = reserved.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
+        let bound = reserved.into_iter().map(BoundListener::listen).collect::<Result<_, _>>()?;
         let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
         let tiering = self.tier.map(|tier| {
             let parts = TieringParts {
@@ -253,21 +253,21 @@ impl BrokerRole {
     /// Hands over the partitions and closes connections. Waiting requests get no response.
     pub(super) async fn shutdown(&mut self, disks: &HungDisks) {
         let config = self.broker.config();
-        let hand_over = || disks.unless_hung(Some(&config.metadata_log_dir), self.lifecycle.controlled_shutdown(SHUTDOWN_PATIENCE));
+        let hand_over = || disks.unless_hung(Some(&config.metadata_log_dir), self.lifecycle.controlled_shutdown(SHUTDOWN_TIMEOUT));
         let last_backup = disks.unless_hung(None, Box::pin(LastBackup::prepare(&self.broker))).await.flatten();
         // Other brokers copy records from this one until they know the new leaders, and clients are
         // told who these are. Without other brokers, clients lose their connections first.
         let has_successors = self.broker.has_successors();
         if has_successors {
             hand_over().await;
-            tokio::time::sleep(FAREWELL).await;
+            tokio::time::sleep(REDIRECT_GRACE).await;
         }
         self.broker.begin_shutdown();
         if let Some(Err(failure)) = disks.unless_hung(None, &mut self.accepting).await {
             error!("accepting connections failed: {failure}");
         }
         let ended = async { while self.housekeeping.join_next().await.is_some() {} };
-        if tokio::time::timeout(HOUSEKEEPING_PATIENCE, disks.unless_hung(None, ended)).await.is_err() {
+        if tokio::time::timeout(HOUSEKEEPING_TIMEOUT, disks.unless_hung(None, ended)).await.is_err() {
             warn!("closing the logs while a compaction or deletion is still running");
         }
         if !has_successors {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_control_plane::controller_link::news::untold_directories;
+use ottla_control_plane::controller_link::heartbeat_trigger::unreported_directories;
 use ottla_data_plane::context::Broker;
 use ottla_log::metadata::features::MetadataVersion;
 use ottla_log::metadata::image::{MetadataImage, directory};
@@ -81,7 +81,7 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
     while timeout(INTERVAL, shutdown.wait_for(is_stopping)).await.is_err() {
         full.check(&broker).await;
         let own = (broker.node_id(), broker.controller.broker_epoch());
-        let failed = untold_failures(own, &broker.image(), &broker.replicas.log_dirs().directories());
+        let failed = unreported_failures(own, &broker.image(), &broker.replicas.log_dirs().directories());
         if failed.is_empty() {
             continue;
         }
@@ -97,7 +97,7 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
 
 /// Returns the directories that are offline and that the broker `(id, epoch)` is registered with. A
 /// fenced broker leads nothing, and the heartbeat with its report would unfence it.
-fn untold_failures((id, epoch): (i32, i64), image: &MetadataImage, directories: &[LogDir]) -> Vec<Uuid> {
+fn unreported_failures((id, epoch): (i32, i64), image: &MetadataImage, directories: &[LogDir]) -> Vec<Uuid> {
     let Some(own) = image.cluster.broker(id).filter(|own| own.epoch == epoch && !own.fenced) else { return Vec::new() };
     directories.iter().filter(|dir| !dir.online && own.directories.contains(&dir.id)).map(|dir| dir.id).collect()
 }
@@ -108,7 +108,7 @@ fn untold_failures((id, epoch): (i32, i64), image: &MetadataImage, directories: 
 /// never lead. Source: `AssignmentsManager`.
 pub(super) async fn report_assignments(broker: Arc<Broker>) {
     /// Kafka's limit on the number of replicas in one AssignReplicasToDirs request.
-    const AT_ONCE: usize = 2250;
+    const MAX_PER_REQUEST: usize = 2250;
     let mut shutdown = broker.shutdown_signal();
     // The metadata and the directories with which nothing was left to report.
     let mut settled: Option<(Arc<MetadataImage>, Vec<LogDir>)> = None;
@@ -118,14 +118,14 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
         if std::mem::replace(&mut refusal_changes, broker.replicas.refusal_changes()) != refusal_changes {
             settled = None;
         }
-        if settled.take().is_some_and(|(known, known_directories)| assigns_alike(&known, &image) && known_directories == directories) {
+        if settled.take().is_some_and(|(known, known_directories)| same_assignments(&known, &image) && known_directories == directories) {
             settled = Some((image, directories));
             continue;
         }
         let sweeping = Arc::clone(&broker);
         let (unknown, is_final) = spawn_blocking(move || unknown_assignments(&sweeping)).await.unwrap_or_default();
         settled = (unknown.is_empty() && is_final).then_some((image, directories));
-        for replicas in unknown.chunks(AT_ONCE) {
+        for replicas in unknown.chunks(MAX_PER_REQUEST) {
             let response = broker.controller.assign_directories(replicas).await;
             if response.error_code != ErrorCode::None.code() {
                 debug!(
@@ -140,7 +140,7 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
 
 /// Returns whether two images are known to say the same of the directories of replicas. Most new
 /// images of an idle cluster differ only in their offset, and share all topics with the last one.
-fn assigns_alike(a: &MetadataImage, b: &MetadataImage) -> bool {
+fn same_assignments(a: &MetadataImage, b: &MetadataImage) -> bool {
     a.features.metadata_version == b.features.metadata_version
         && a.topics.len() == b.topics.len()
         && a.topics.iter().zip(b.topics.iter()).all(|(a, b)| Arc::ptr_eq(a, b))
@@ -161,7 +161,7 @@ fn unknown_assignments(broker: &Broker) -> (Vec<(Uuid, i32, Uuid)>, bool) {
         is_final &= directory.is_some();
         Some((partition.topic_id(), partition.topic_partition().partition, directory?))
     });
-    let unknown = untold_directories(broker.node_id(), &image, replicas);
+    let unknown = unreported_directories(broker.node_id(), &image, replicas);
     (unknown, is_final)
 }
 
@@ -202,7 +202,7 @@ mod tests {
             let mut image = MetadataImage::default();
             let own = BrokerRegistration { id: 1, epoch: 20, directories: registered.to_vec(), ..Default::default() };
             image.cluster.brokers.insert(1, Arc::new(own));
-            untold_failures((1, 20), &image, &directories)
+            unreported_failures((1, 20), &image, &directories)
         };
         assert_eq!((untold(&[sound, failed]), untold(&[sound])), (vec![failed], vec![]));
     }
@@ -216,10 +216,10 @@ mod tests {
             Arc::new(delta.apply(Provenance { offset: image.provenance.offset + 1, ..Default::default() }))
         };
         let first = after(&Arc::default(), TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into());
-        assert!(assigns_alike(&first, &after(&first, NoOpRecord::default().into())));
+        assert!(same_assignments(&first, &after(&first, NoOpRecord::default().into())));
         let (replicas, directories) = (vec![1], vec![directory::UNASSIGNED]);
         let partition = PartitionRecord { topic_id, partition_id: 0, replicas, directories, ..Default::default() };
-        assert!(!assigns_alike(&first, &after(&first, partition.into())));
+        assert!(!same_assignments(&first, &after(&first, partition.into())));
     }
 
     #[test]

@@ -19,9 +19,9 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
 /// A disk with less free space counts as full, because the requests under way can fill it.
-const LEAST_FREE_BYTES: u64 = 4 << 20;
+const MIN_FREE_BYTES: u64 = 4 << 20;
 /// How long a disk, the quorum's thread or another broker may take to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a broker remembers while one of its log directories is full.
 #[derive(Default)]
@@ -42,10 +42,10 @@ impl FullDirectories {
         let online: Vec<PathBuf> = log_dirs.directories().into_iter().filter(|dir| dir.online).map(|dir| dir.path).collect();
         let is_last = online.len() == 1;
         // Query the others first, so that space freed on all nodes meanwhile is seen locally too.
-        let others = Others::ask(broker.node_id(), &broker.image(), &broker.inter_broker).await;
-        let is_short = |path: &PathBuf| fs::space(path).is_ok_and(|(_, free)| free < LEAST_FREE_BYTES);
+        let others = PeerSpace::ask(broker.node_id(), &broker.image(), &broker.inter_broker).await;
+        let is_short = |path: &PathBuf| fs::space(path).is_ok_and(|(_, free)| free < MIN_FREE_BYTES);
         let short = spawn_blocking(move || online.into_iter().filter(is_short).collect_set());
-        if let Ok(Ok(short)) = timeout(PATIENCE, short).await {
+        if let Ok(Ok(short)) = timeout(QUERY_TIMEOUT, short).await {
             // Without producers no append shows that there is space again.
             self.short.difference(&short).filter_map(|freed| log_dirs.health(freed)).for_each(|health| health.has_space());
             self.short = short;
@@ -66,10 +66,10 @@ impl FullDirectories {
 
 /// Returns whether a node must end because its metadata log has found no space. As the active
 /// controller it could change nothing, and as a broker it would not learn which partitions it leads.
-pub(super) async fn ends_for_metadata(node: &Node, broker: Option<&Broker>) -> bool {
+pub(super) async fn must_exit_for_metadata(node: &Node, broker: Option<&Broker>) -> bool {
     let others = match broker {
-        Some(broker) => Others::ask(node.node_id(), &node.image(), &broker.inter_broker).await,
-        None => Others::default(),
+        Some(broker) => PeerSpace::ask(node.node_id(), &node.image(), &broker.inter_broker).await,
+        None => PeerSpace::default(),
     };
     (broker.is_none() || others.take_over_from(node.node_id(), true)) && !others.need_vote_of(node.node_id(), &voters(node).await)
 }
@@ -83,15 +83,15 @@ struct Voter {
 }
 
 async fn voters(node: &Node) -> Vec<Voter> {
-    let Ok(Some(quorum)) = timeout(PATIENCE, node.controller.describe_quorum()).await else { return Vec::new() };
-    let since_ms = quorum.now_ms - PATIENCE.as_millis() as i64;
+    let Ok(Some(quorum)) = timeout(QUERY_TIMEOUT, node.controller.describe_quorum()).await else { return Vec::new() };
+    let since_ms = quorum.now_ms - QUERY_TIMEOUT.as_millis() as i64;
     let is_fetching = |id| quorum.voter_states.iter().any(|state| state.key.id == id && state.last_fetch_ms >= since_ms);
     quorum.voters.iter().map(|voter| Voter { id: voter.key.id, is_fetching: is_fetching(voter.key.id) }).collect()
 }
 
 /// The other brokers, grouped by whether they have free disk space.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Others {
+struct PeerSpace {
     /// The brokers with free space, including active ones whose space is unknown.
     with_space: Vec<i32>,
     full: Vec<i32>,
@@ -99,15 +99,15 @@ struct Others {
     absent: Vec<i32>,
 }
 
-impl Others {
+impl PeerSpace {
     /// Asks fenced brokers too, because a node with a full metadata disk never learns of their return.
-    async fn ask(own_id: i32, image: &MetadataImage, brokers: &Arc<InterBroker>) -> Others {
+    async fn ask(own_id: i32, image: &MetadataImage, brokers: &Arc<InterBroker>) -> PeerSpace {
         let mut answers = JoinSet::new();
         for other in image.cluster.brokers.values().filter(|other| other.id != own_id) {
             let (id, is_active, brokers) = (other.id, other.is_active(), Arc::clone(brokers));
             answers.spawn(async move { (id, is_active, is_full(&brokers, id).await) });
         }
-        let mut others = Others::default();
+        let mut others = PeerSpace::default();
         while let Some(Ok((id, is_active, is_full))) = answers.join_next().await {
             match is_full {
                 Some(true) => others.full.push(id),
@@ -136,9 +136,9 @@ impl Others {
 /// Returns whether another broker says that none of its log directories has space, if it answers.
 async fn is_full(brokers: &InterBroker, id: i32) -> Option<bool> {
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
-    let response = timeout(PATIENCE, brokers.call_registered(id, &request)).await.ok()??;
+    let response = timeout(QUERY_TIMEOUT, brokers.call_registered(id, &request)).await.ok()??;
     let mut online = response.results.iter().filter(|dir| dir.error_code == 0).peekable();
-    Some(online.peek().is_some() && online.all(|dir| u64::try_from(dir.usable_bytes).is_ok_and(|free| free < LEAST_FREE_BYTES)))
+    Some(online.peek().is_some() && online.all(|dir| u64::try_from(dir.usable_bytes).is_ok_and(|free| free < MIN_FREE_BYTES)))
 }
 
 #[cfg(test)]
@@ -148,8 +148,8 @@ mod tests {
     use ottla_wire::protocol::messages::DescribeLogDirsResponse;
     use ottla_wire::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-    fn others(with_space: &[i32], full: &[i32]) -> Others {
-        Others { with_space: with_space.to_vec(), full: full.to_vec(), absent: Vec::new() }
+    fn others(with_space: &[i32], full: &[i32]) -> PeerSpace {
+        PeerSpace { with_space: with_space.to_vec(), full: full.to_vec(), absent: Vec::new() }
     }
 
     fn voters(ids: &[i32]) -> Vec<Voter> {
@@ -167,7 +167,7 @@ mod tests {
             })
             .await;
             let expected = if is_full { others(&[], &[PEER]) } else { others(&[PEER], &[]) };
-            assert_eq!(Others::ask(1, &mock.metadata.image(), &mock.brokers).await, expected, "{free:?}");
+            assert_eq!(PeerSpace::ask(1, &mock.metadata.image(), &mock.brokers).await, expected, "{free:?}");
         }
     }
 
@@ -175,7 +175,7 @@ mod tests {
     async fn a_broker_that_answers_counts_although_the_metadata_calls_it_fenced() {
         let mock = Mock::start(|_: DescribeLogDirsRequest| async { DescribeLogDirsResponse::default() }).await;
         mock.register(true);
-        let others = Others::ask(1, &mock.metadata.image(), &mock.brokers).await;
+        let others = PeerSpace::ask(1, &mock.metadata.image(), &mock.brokers).await;
         assert!(!others.need_vote_of(1, &voters(&[1, PEER, PEER + 1])), "{others:?}");
     }
 
@@ -183,13 +183,13 @@ mod tests {
     async fn a_fenced_and_silent_broker_counts_only_while_it_fetches_the_metadata() {
         let mock = Mock::start(|_: DescribeLogDirsRequest| std::future::pending::<DescribeLogDirsResponse>()).await;
         mock.register(true);
-        let others = Others::ask(1, &mock.metadata.image(), &mock.brokers).await;
+        let others = PeerSpace::ask(1, &mock.metadata.image(), &mock.brokers).await;
         let is_needed = |is_fetching| others.need_vote_of(1, &[1, PEER, PEER + 1].map(|id| Voter { id, is_fetching }));
         assert_eq!([false, true].map(is_needed), [true, false]);
     }
 
     #[test]
-    fn a_full_disk_is_left_only_to_brokers_that_may_have_space() {
+    fn a_full_broker_hands_over_only_if_others_may_have_space() {
         assert!(!others(&[], &[1, 2]).take_over_from(3, true));
         assert!(others(&[1], &[2]).take_over_from(3, false));
         assert_eq!([false, true].map(|is_overdue| others(&[2, 3], &[]).take_over_from(1, is_overdue)), [false, true]);

@@ -14,7 +14,7 @@ use ottla_server_common::tasks::{boxed, is_stopping, spawn_blocking};
 use tokio::task::JoinSet;
 use tracing::error;
 
-use super::hung_disks::GivenUp;
+use super::hung_disks::DiskAbandoned;
 use super::{directories, repairs, replica_moves, replication, scrubs};
 use crate::{backup, balancing};
 
@@ -24,7 +24,7 @@ const SWEEP_INTERVAL_MS: i64 = 1000;
 const FRESH_MS: i64 = 5 * 60_000;
 
 /// Starts the regular work. It ends when the broker stops, after the work that is then running.
-pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &GivenUp) -> JoinSet<()> {
+pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &DiskAbandoned) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(boxed(until_stopping(broker, directories::report_failures(Arc::clone(broker)))));
     tasks.spawn(boxed(until_stopping(broker, directories::report_assignments(Arc::clone(broker)))));
@@ -71,7 +71,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
     });
     if config.can_tier() {
         every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| broker.replicas.roll_for_uploads());
-        every(0, SWEEP_INTERVAL_MS, |broker| broker.replicas.keep_room_for_uploads());
+        every(0, SWEEP_INTERVAL_MS, |broker| broker.replicas.reserve_space_for_uploads());
         every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, repairs::backfill::run);
     }
     every(initial, config.log_retention_check_interval_ms, |broker| {
@@ -114,7 +114,7 @@ fn until_stopping<F: Future<Output = ()>>(broker: &Broker, work: F) -> impl Futu
 
 /// Runs `work` on the blocking pool, and returns whether it finished. Stops waiting when a hung
 /// disk is abandoned, because the work may never return and the other disks still need it.
-async fn run_blocking(given_up: &mut GivenUp, what: &str, work: impl FnOnce() + Send + 'static) -> bool {
+async fn run_blocking(given_up: &mut DiskAbandoned, what: &str, work: impl FnOnce() + Send + 'static) -> bool {
     given_up.mark_unchanged();
     tokio::select! {
         biased;
@@ -129,7 +129,7 @@ async fn run_blocking(given_up: &mut GivenUp, what: &str, work: impl FnOnce() + 
 }
 
 /// Syncs each segment when it rolls, so that a power loss costs little more than the active one.
-async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: GivenUp) {
+async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
     let mut shutdown = broker.shutdown_signal();
     loop {
         let rolled = tokio::select! {
@@ -146,7 +146,7 @@ async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: GivenUp) {
 
 async fn complete_histories(broker: Arc<Broker>) {
     loop {
-        broker.replicas.complete_histories().await;
+        broker.replicas.recover_leader_epochs().await;
         tokio::time::sleep(Duration::from_millis(SWEEP_INTERVAL_MS.unsigned_abs())).await;
     }
 }
@@ -176,7 +176,7 @@ fn cleaner_config(config: &BrokerConfig) -> CleanerConfig {
 /// Runs as many compactions at the same time as `log.cleaner.threads` currently allows. Each looks
 /// for the next log when it has finished. They start at once, because `log.initial.task.delay.ms`
 /// is only for retention, flushes, checkpoints and deletions. Source: `LogCleaner`.
-async fn cleaners(broker: Arc<Broker>, mut given_up: GivenUp) {
+async fn cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
     let mut shutdown = broker.shutdown_signal();
     let mut running = JoinSet::new();
     let mut pause = Duration::ZERO;
@@ -203,7 +203,7 @@ async fn cleaners(broker: Arc<Broker>, mut given_up: GivenUp) {
     }
 }
 
-async fn repeat(first: Duration, interval: Duration, broker: Arc<Broker>, mut given_up: GivenUp, work: fn(&Broker)) {
+async fn repeat(first: Duration, interval: Duration, broker: Arc<Broker>, mut given_up: DiskAbandoned, work: fn(&Broker)) {
     let mut shutdown = broker.shutdown_signal();
     let mut pause = first;
     while tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_err() {

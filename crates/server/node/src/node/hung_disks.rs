@@ -9,7 +9,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ottla_data_plane::net::follower_connections::FollowerConnections;
-use ottla_log::internal::{HangLimits, HangWatch, Sight, Workers};
+use ottla_log::internal::{HangLimits, HangWatch, HangReport, Workers};
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_log::storage::log_dirs::LogDirs;
 use tokio::sync::watch;
@@ -18,9 +18,9 @@ const IDLE_INTERVAL_MS: u64 = 500;
 /// The interval while a file call is under way.
 const BUSY_INTERVAL_MS: u64 = 100;
 /// The alarm clears after this long without a trigger.
-const CALM_MS: u64 = 2000;
+const ALARM_CLEAR_MS: u64 = 2000;
 /// The alarm is raised after this many consecutive checks find every worker in an fsync.
-const SYNCING_LOOKS: u32 = 3;
+const SYNCING_CHECKS: u32 = 3;
 /// A sync or a removal may take this many times the limit, because it can move gigabytes.
 const BULK_FACTOR: u64 = 4;
 /// The limit for other calls while the node stops. Supervisors commonly wait for 30 seconds.
@@ -32,12 +32,12 @@ const GRACE: Duration = Duration::from_secs(2);
 pub(super) struct HungDisks {
     log_dirs: Arc<LogDirs>,
     is_stopping: Arc<AtomicBool>,
-    given_up: GivenUp,
+    given_up: DiskAbandoned,
     _running: mpsc::Sender<()>,
 }
 
 /// Signals each time a hung directory is abandoned.
-pub(super) type GivenUp = watch::Receiver<()>;
+pub(super) type DiskAbandoned = watch::Receiver<()>;
 
 impl HungDisks {
     /// `limit_ms` is `log.dir.hang.timeout.ms`.
@@ -56,7 +56,7 @@ impl HungDisks {
         Ok(HungDisks { log_dirs: Arc::clone(log_dirs), is_stopping, given_up, _running: running })
     }
 
-    pub(super) fn given_up(&self) -> GivenUp {
+    pub(super) fn given_up(&self) -> DiskAbandoned {
         self.given_up.clone()
     }
 
@@ -125,7 +125,7 @@ impl Watcher {
 #[derive(Default)]
 struct Alarm {
     left_ms: u64,
-    syncing_looks: u32,
+    syncing_checks: u32,
 }
 
 impl Alarm {
@@ -133,12 +133,12 @@ impl Alarm {
         self.left_ms > 0
     }
 
-    fn note(&mut self, sight: Sight, passed_ms: u64, workers: usize) {
+    fn note(&mut self, sight: HangReport, passed_ms: u64, workers: usize) {
         let are_all_syncing = sight.steps_in_bulk_calls >= workers;
-        self.syncing_looks = if are_all_syncing { self.syncing_looks.saturating_add(1) } else { 0 };
-        let begins = sight.is_held_up || self.syncing_looks >= SYNCING_LOOKS;
+        self.syncing_checks = if are_all_syncing { self.syncing_checks.saturating_add(1) } else { 0 };
+        let begins = sight.is_held_up || self.syncing_checks >= SYNCING_CHECKS;
         let goes_on = self.is_on() && (sight.has_overdue_call || are_all_syncing);
-        self.left_ms = if begins || goes_on { CALM_MS } else { self.left_ms.saturating_sub(passed_ms) };
+        self.left_ms = if begins || goes_on { ALARM_CLEAR_MS } else { self.left_ms.saturating_sub(passed_ms) };
     }
 }
 
@@ -150,13 +150,13 @@ mod tests {
     fn alarms<const N: usize>(syncing: [usize; N]) -> [bool; N] {
         let mut alarm = Alarm::default();
         syncing.map(|steps_in_bulk_calls| {
-            alarm.note(Sight { steps_in_bulk_calls, ..Sight::default() }, CALM_MS / 2, 2);
+            alarm.note(HangReport { steps_in_bulk_calls, ..HangReport::default() }, ALARM_CLEAR_MS / 2, 2);
             alarm.is_on()
         })
     }
 
     #[test]
-    fn short_syncs_raise_the_alarm_while_they_keep_every_worker() {
+    fn short_syncs_raise_the_alarm_if_they_block_every_worker() {
         assert_eq!(alarms([2, 2, 2, 0, 2, 1, 1]), [false, false, true, true, true, true, false]);
         assert_eq!(alarms([2, 2, 1, 2, 2, 0, 1, 1, 1]), [false; 9]);
     }

@@ -16,7 +16,7 @@ use ottla_log::storage::load_progress::{LoadProgress, Loaded};
 use ottla_wire::internal::sync::Mutex;
 
 /// A start that takes less time than this shows no bar.
-const PATIENCE: Duration = Duration::from_millis(300);
+const SHOW_AFTER: Duration = Duration::from_millis(300);
 const REDRAW: Duration = Duration::from_millis(100);
 
 /// The bar that is on the terminal.
@@ -53,14 +53,14 @@ impl LoadBar {
     pub(crate) fn on_terminal(progress: &Arc<LoadProgress>) -> Option<LoadBar> {
         let stderr = std::io::stderr();
         let in_foreground = rustix::termios::tcgetpgrp(&stderr).is_ok_and(|group| group == rustix::process::getpgrp());
-        (stderr.is_terminal() && in_foreground).then(|| LoadBar::start(Arc::clone(progress), ProgressDrawTarget::stderr(), PATIENCE))
+        (stderr.is_terminal() && in_foreground).then(|| LoadBar::start(Arc::clone(progress), ProgressDrawTarget::stderr(), SHOW_AFTER))
     }
 
-    fn start(progress: Arc<LoadProgress>, target: ProgressDrawTarget, patience: Duration) -> LoadBar {
+    fn start(progress: Arc<LoadProgress>, target: ProgressDrawTarget, max_wait: Duration) -> LoadBar {
         let (stop, stopped) = mpsc::channel();
         progress.is_shown.store(true, Ordering::Relaxed);
         let show = move || {
-            if stopped.recv_timeout(patience) != Err(RecvTimeoutError::Timeout) {
+            if stopped.recv_timeout(max_wait) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
             let bar = bar(target);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_when_loading_is_over() {
+    fn the_bar_disappears_after_loading() {
         let (terminal, target) = terminal();
         let progress = Arc::new(LoadProgress::default());
         progress.logs_found.store(7, Ordering::Release);

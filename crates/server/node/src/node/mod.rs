@@ -5,7 +5,7 @@ mod broker_role;
 #[doc(hidden)]
 pub mod container;
 mod directories;
-pub(crate) mod founding;
+pub(crate) mod bootstrap_check;
 mod full_disks;
 mod housekeeping;
 mod hung_disks;

@@ -22,7 +22,7 @@ use ottla_log::raft::snapshot::SnapshotPolicy;
 use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use ottla_log::storage::load_progress::LoadProgress;
 use ottla_log::storage::log_dirs::LogDirsOptions;
-use ottla_server_common::complaints::Complaints;
+use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_server_common::tasks::boxed;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
@@ -128,9 +128,9 @@ impl NodeParts {
             shutdown: watch::Sender::new(false),
             quorum_ended: watch::Sender::new(false),
             metrics: Metrics::new(elections),
-            balancer_desk: Default::default(),
+            balancer_polls: Default::default(),
             balancer_status: Default::default(),
-            complaints: Complaints::default(),
+            warning_limiter: WarningLimiter::default(),
             rejected_records: Default::default(),
             has_telemetry_subscriptions,
             request_memory: RequestMemory::of(dynamic_config.static_config()),

@@ -33,7 +33,7 @@ use super::parts::NodeParts;
 /// A pseudo-property that selects a static quorum (`controller.quorum.voters`).
 const STATIC: (&str, &str) = ("", "static");
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A port that stays the same while the node behind it comes and goes.
 struct Port {
@@ -68,7 +68,7 @@ impl Port {
         Port { number, node, accepting }
     }
 
-    fn lead_to(&self, node: Option<Arc<Node>>) {
+    fn forward_to(&self, node: Option<Arc<Node>>) {
         *self.node.lock() = node;
     }
 }
@@ -128,7 +128,7 @@ impl Cluster {
     fn start_publishing(&mut self, index: usize, publishers: Vec<Arc<dyn Publisher>>) {
         let (parts, quorum) = self.open(index).expect("opened");
         let node = parts.start(quorum, None, publishers).expect("started");
-        self.ports[index].lead_to(Some(Arc::clone(&node)));
+        self.ports[index].forward_to(Some(Arc::clone(&node)));
         self.nodes[index] = Some(node);
     }
 
@@ -184,7 +184,7 @@ impl Cluster {
     }
 
     fn cut_off(&self, index: usize) {
-        self.ports[index].lead_to(None);
+        self.ports[index].forward_to(None);
     }
 
     fn running(&self) -> impl Iterator<Item = (usize, &Arc<Node>)> {
@@ -204,7 +204,7 @@ impl Cluster {
 
     /// Writes a quota for a user through the leader, until that is committed.
     async fn write(&self, user: &str) {
-        tokio::time::timeout(PATIENCE, async {
+        tokio::time::timeout(TIMEOUT, async {
             loop {
                 let leader = self.leader().await;
                 if set_quota(&self.ports[leader], user).await == ErrorCode::None {
@@ -251,7 +251,7 @@ async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("no {what} in {PATIENCE:?}"))
+    tokio::time::timeout(TIMEOUT, wait).await.unwrap_or_else(|_| panic!("no {what} in {TIMEOUT:?}"))
 }
 
 fn quota(user: &str) -> AlterClientQuotasRequest {
@@ -295,7 +295,7 @@ async fn agree(cluster: Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_others_go_on_without_their_leader() {
+async fn the_quorum_survives_the_loss_of_its_leader() {
     let mut cluster = Cluster::start(3, 1, &[]).await;
     cluster.write("first").await;
     for (user, in_good_order) in [("second", true), ("third", false)] {
@@ -327,7 +327,7 @@ async fn a_broker_finds_the_leader_for_its_clients_and_sees_their_changes_at_onc
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_was_away_for_long_goes_on_from_a_snapshot() {
+async fn a_long_absent_node_catches_up_from_a_snapshot() {
     // Everything is deleted that a snapshot makes superfluous, and snapshots are frequent.
     let policy = [
         ("metadata.log.max.record.bytes.between.snapshots", "2000"),
@@ -355,7 +355,7 @@ async fn who_was_away_for_long_goes_on_from_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_only_a_deposed_leader_has_is_void() {
+async fn uncommitted_records_of_a_former_leader_are_discarded() {
     let mut cluster = Cluster::start(3, 0, &[]).await;
     cluster.write("committed").await;
     let leader = cluster.leader().await;
@@ -394,7 +394,7 @@ async fn a_voter_with_a_new_disk_joins_by_itself() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, joined).await.expect("node 2 votes again");
+    tokio::time::timeout(TIMEOUT, joined).await.expect("node 2 votes again");
     // Prove that the new voter counts: without it there is no majority.
     let leader = cluster.leader().await;
     cluster.close((0..3).find(|&index| index != 1 && index != leader).unwrap_or(0)).await;

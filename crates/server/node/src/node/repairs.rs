@@ -28,8 +28,8 @@ use tracing::{error, info, warn};
 
 use peer::Peer;
 
-const REPAIRS_AT_ONCE: usize = 4;
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
+const MAX_CONCURRENT_REPAIRS: usize = 4;
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 /// The delay before a failed repair is reported, as metadata or peers may not be available yet.
 const ADVISE_AFTER: Duration = Duration::from_millis(500);
 const HAND_OVER_AFTER: Duration = Duration::from_secs(3);
@@ -49,7 +49,7 @@ struct Failure {
 
 pub(super) async fn run(broker: Arc<Broker>) {
     let (mut shutdown, mut discoveries) = (broker.shutdown_signal(), damage::discoveries());
-    let turns = Arc::new(Semaphore::new(REPAIRS_AT_ONCE));
+    let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_REPAIRS));
     let (mut tasks, mut running, mut due) = (JoinSet::new(), BTreeSet::new(), BTreeSet::new());
     // Loading the logs may already have found damage.
     discoveries.mark_changed();
@@ -65,9 +65,9 @@ pub(super) async fn run(broker: Arc<Broker>) {
         }
         // A partition with a running task stays due, because that task may miss the newest damage.
         for topic_partition in due.extract_if(.., |it| running.insert(it.clone())) {
-            let (broker, turns) = (Arc::clone(&broker), Arc::clone(&turns));
+            let (broker, permits) = (Arc::clone(&broker), Arc::clone(&permits));
             tasks.spawn(boxed(async move {
-                repair_until_sound(&broker, &topic_partition, &turns).await;
+                repair_with_retries(&broker, &topic_partition, &permits).await;
                 topic_partition
             }));
         }
@@ -76,7 +76,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
     while tasks.join_next().await.is_some() {}
 }
 
-async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartition, turns: &Semaphore) {
+async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartition, permits: &Semaphore) {
     let (mut shutdown, repairs) = (broker.shutdown_signal(), &broker.replicas.host().repairs);
     let (mut failures, mut failing_since, mut hand_over_at) = (0, None, Instant::now() + HAND_OVER_AFTER);
     loop {
@@ -85,7 +85,7 @@ async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartiti
         let retries_reads = failures == 0 || u32::is_power_of_two(failures);
         let mut attempt = std::pin::pin!(async {
             // Repairs on a hung disk may hold all permits.
-            let _turn = unless_stalled(is_any_stalled, turns.acquire()).await;
+            let _turn = unless_stalled(is_any_stalled, permits.acquire()).await;
             let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
             spawn_blocking(move || repair(&broker, &topic_partition, may_mix, retries_reads)).await
         });
@@ -113,7 +113,7 @@ async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartiti
             error!("{topic_partition} is still damaged: {}", failure.advice);
         }
         hand_over(broker, topic_partition, &mut hand_over_at).await;
-        if timeout(PAUSES.exact(failures), shutdown.wait_for(is_stopping)).await.is_ok() {
+        if timeout(RETRY_BACKOFF.exact(failures), shutdown.wait_for(is_stopping)).await.is_ok() {
             return;
         }
         failures += 1;
@@ -170,7 +170,7 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
         if log.shed_uploaded_damage() {
             return Err(left_to_the_store());
         }
-        let advice = format!("the partition has no other replica, so {}", how_to_go_on(&log, last));
+        let advice = format!("the partition has no other replica, so {}", data_loss_advice(&log, last));
         return Err(Failure { advice, has_no_source: true });
     }
     let sources: Vec<&dyn Source> = peers.iter().map(|peer| peer as &dyn Source).collect();
@@ -196,7 +196,7 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
         }
         Some(RepairError::NoSource(reason)) => {
             let advice =
-                format!("{reason}; the repair goes on when a replica can give the records. If none ever can, {}", how_to_go_on(&log, last));
+                format!("{reason}; the repair goes on when a replica can give the records. If none ever can, {}", data_loss_advice(&log, last));
             Err(Failure { advice, has_no_source: true })
         }
         Some(error) => Err(Failure { advice: format!("the repair failed, and is tried again: {error}"), has_no_source: false }),
@@ -246,7 +246,7 @@ fn note_repaired(broker: &Broker, topic_partition: &TopicPartition, damage: &[Da
 }
 
 /// Says what an operator can do about offsets that no replica has.
-fn how_to_go_on(log: &Log, last: &Damage) -> String {
+fn data_loss_advice(log: &Log, last: &Damage) -> String {
     let (name, dir) = (log.topic_partition(), log.dir());
     let meanwhile = match topic_name::is_internal(&name.topic) {
         true => "Its coordinator cannot load it".to_owned(),

@@ -39,7 +39,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         // A copy whose source is offline stays as it is.
         if futures.extract_if(.., |future| broker.replicas.log_dirs().log(&future.topic_partition).is_none()).count() > 0 {
             let broker = Arc::clone(&broker);
-            let _ = spawn_blocking(move || set_abandoned_aside(&broker)).await;
+            let _ = spawn_blocking(move || quarantine_abandoned(&broker)).await;
         }
         if futures.is_empty() {
             tokio::select! {
@@ -61,7 +61,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
 }
 
 /// Quarantines the future logs of replicas that are no longer assigned to this broker.
-fn set_abandoned_aside(broker: &Broker) {
+fn quarantine_abandoned(broker: &Broker) {
     let image = broker.image();
     // An image without a version is from before the first metadata.
     if image.features.metadata_version.is_some() {

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 /// A step reads what the rate allows in a tenth of a second, within these limits.
 const STEP_BYTES: (u64, u64) = (16 << 10, 4 << 20);
 /// The minimum number of bytes that a file counts against the rate limit.
-const LEAST_COST_BYTES: u64 = 16 << 10;
+const MIN_COST_BYTES: u64 = 16 << 10;
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 /// The wall clock can jump, so it is read again after this time.
 const LONGEST_SLEEP_MS: u64 = 3_600_000;
@@ -56,14 +56,14 @@ pub(super) async fn run(broker: Arc<Broker>, dir: usize, config: ScrubConfig, in
             let Ok((stepped, bytes)) = stepped.await else { return };
             (scrub, checkpointed) = (stepped, if is_checkpoint_due { began } else { checkpointed });
             repairs.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
-            next = began + Duration::from_secs_f64(bytes.max(LEAST_COST_BYTES) as f64 / config.bytes_per_second as f64);
+            next = began + Duration::from_secs_f64(bytes.max(MIN_COST_BYTES) as f64 / config.bytes_per_second as f64);
             goes_on = scrub.is_running();
             if !goes_on {
                 if dir == 0 {
                     broker.node.controller.is_snapshot_damaged(None).await;
                 }
                 repairs.note_scrubbed(dir, answers);
-                say_ended(&path, scrub.age_ms(), &config);
+                log_completion(&path, scrub.age_ms(), &config);
             }
         }
         is_requested = tokio::select! {
@@ -78,7 +78,7 @@ pub(super) async fn run(broker: Arc<Broker>, dir: usize, config: ScrubConfig, in
     }
 }
 
-fn say_ended(path: &str, took_ms: u64, config: &ScrubConfig) {
+fn log_completion(path: &str, took_ms: u64, config: &ScrubConfig) {
     if config.interval_ms.is_some_and(|interval_ms| took_ms > interval_ms) {
         warn!("scrubbed {path} in {took_ms} ms, which is more than log.scrub.interval.ms; raise log.scrub.io.max.bytes.per.second");
     } else {

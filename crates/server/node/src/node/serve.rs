@@ -8,7 +8,7 @@
 pub(super) mod advice;
 pub(crate) mod check;
 mod command_line;
-mod companions;
+mod services;
 mod environment;
 mod nodes;
 mod own_registry;
@@ -25,15 +25,15 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use ottla_log::internal::Workers;
-use ottla_service::companion::Companion;
+use ottla_service::colocated::ColocatedService;
 use ottla_service::loggers::{self, LogFormat};
 use ottla_service::open_files;
 use ottla_service::signals::StopSignals;
 use tracing::{info, warn};
 
 pub use self::command_line::command;
-use self::command_line::{Options, Stop};
-use self::companions::{Companions, Host};
+use self::command_line::{Options, EarlyExit};
+use self::services::{RunningServices, Host};
 use self::secure::Secured;
 use super::load_bar::{LoadBar, LogLines};
 use super::missing_disk;
@@ -53,7 +53,7 @@ use super::startup_topics::StartupTopics;
 use crate::service_states;
 
 /// How long the process waits for its other threads after the node has stopped.
-const LAST_WORK_PATIENCE: Duration = Duration::from_secs(2);
+const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a node with the arguments after `ottla serve`, until it ends.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -64,18 +64,18 @@ fn no_validator(_: &BTreeMap<String, String>, _: fn(&str)) -> Result<Box<dyn Val
     Err("this embedded broker does not support schema validation".to_owned())
 }
 
-pub(crate) fn command_with(companions: &[Companion]) -> clap::Command {
-    companions::add_option(command(), companions)
+pub(crate) fn command_with(colocated_services: &[ColocatedService]) -> clap::Command {
+    services::add_option(command(), colocated_services)
 }
 
-pub(crate) fn main_with(args: Vec<OsString>, companions: &[Companion], open_validator: OpenValidator, read_topics: ReadTopics) -> ExitCode {
-    let options = match Options::parse_with(args, companions) {
+pub(crate) fn main_with(args: Vec<OsString>, colocated_services: &[ColocatedService], open_validator: OpenValidator, read_topics: ReadTopics) -> ExitCode {
+    let options = match Options::parse_with(args, colocated_services) {
         Ok(options) => options,
-        Err(Stop::Help(help)) => {
+        Err(EarlyExit::Help(help)) => {
             let _ = help.print();
             return ExitCode::SUCCESS;
         }
-        Err(Stop::Mistake(text)) => {
+        Err(EarlyExit::Mistake(text)) => {
             let _ = writeln!(std::io::stderr(), "ottla serve: {text}\nTry 'ottla serve --help' for the options.");
             return ExitCode::FAILURE;
         }
@@ -97,7 +97,7 @@ fn run(mut options: Options, open_validator: OpenValidator, read_topics: ReadTop
         return nodes::run(&options, count, temporary.as_ref().map(tempfile::TempDir::path));
     }
     let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
-    companions::take_from_file(&mut options.companions, &mut file)?;
+    services::take_from_file(&mut options.services, &mut file)?;
     let secured = options.secure.then(|| Secured::node(&options, &mut file.properties)).transpose()?;
     let config = parse_config(&file.properties)?;
     check_properties(&options, &file, &config)?;
@@ -113,13 +113,13 @@ fn run(mut options: Options, open_validator: OpenValidator, read_topics: ReadTop
             ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].iter().all(|key| !file.properties.contains_key(*key));
         start.try_store(&config.log_dirs, is_alone && matches!(MetaProperties::read(start.dir), Ok(None))).context("--remote")?;
     }
-    let has_registry = companions::has_registry(&options.companions) || std::env::var_os(own_registry::ON_STDIN).is_some();
+    let has_registry = services::has_registry(&options.services) || std::env::var_os(own_registry::ON_STDIN).is_some();
     registry::prepare(open_validator, config.originals(), has_registry);
     open_files::raise_limit();
     let runtime = Workers::start().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, secured.as_ref(), &options, &topics));
     // Work that still runs on the pool should end before its directory is deleted.
-    Workers::stop(runtime, LAST_WORK_PATIENCE);
+    Workers::stop(runtime, RUNTIME_STOP_TIMEOUT);
     drop(temporary);
     result
 }
@@ -141,13 +141,13 @@ fn check_properties(options: &Options, file: &PropertiesFile, config: &BrokerCon
     for warning in file.warnings.iter().chain(config.warnings()).chain(&environment::warning(variables)) {
         warn!("{warning}");
     }
-    if let Some(advice) = advice::for_data_below_reference(&file.properties, &config.log_dirs) {
+    if let Some(advice) = advice::for_unresolved_data_dir(&file.properties, &config.log_dirs) {
         bail!(advice);
     }
     stays_secure::check_node(options, config)
 }
 
-fn take_line_of_parent(line: &[u8]) {
+fn handle_parent_line(line: &[u8]) {
     service_states::take_line(line);
     own_registry::take_line(line);
 }
@@ -156,7 +156,7 @@ fn take_line_of_parent(line: &[u8]) {
 /// ready, and waits for the signal to stop.
 async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Options, topics: &StartupTopics) -> anyhow::Result<()> {
     let has_parent = options.until_stdin_ends && std::env::var_os(service_states::ON_STDIN).is_some();
-    let mut stop = if has_parent { StopSignals::with_lines(take_line_of_parent) } else { StopSignals::new(options.until_stdin_ends) }?;
+    let mut stop = if has_parent { StopSignals::with_lines(handle_parent_line) } else { StopSignals::new(options.until_stdin_ends) }?;
     let config = Arc::new(config);
     let dirs = config.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
     let progress = Arc::new(LoadProgress::default());
@@ -170,13 +170,13 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
         stays_secure::note_node(options, config, image, certificates.as_deref()).map_err(|error| one_line(&error))
     };
     let started = Server::start_until(Arc::clone(&config), SystemClock::shared(), progress, topics, before_ports, stop.received()).await;
-    let Ok(server) = started.map_err(advice::explained)? else {
+    let Ok(server) = started.map_err(advice::with_advice)? else {
         info!("stopped before the node was ready");
         return Ok(());
     };
     drop(bar);
     // Start the services first, because scripts treat the node's ready line as "all ready".
-    let mut companions = Companions::default();
+    let mut colocated_services = RunningServices::default();
     let host = Host {
         bootstrap_servers: server.address(),
         certificates: secured.map(|secured| &secured.directory),
@@ -185,7 +185,7 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
     };
     let starting = async {
         server.wait_for_topics(topics).await?;
-        companions.start(&options.companions, host).await
+        colocated_services.start(&options.services, host).await
     };
     let failure = tokio::select! {
         biased;
@@ -193,7 +193,7 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
         () = stop.received() => Some(anyhow!("stopped before the topics and services were ready")),
     };
     if let Some(failure) = failure {
-        companions.stop().await;
+        colocated_services.stop().await;
         server.shutdown().await;
         return Err(failure);
     }
@@ -212,7 +212,7 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
     if let Some(secured) = secured {
         secured.print_how_to_connect(server.address());
     }
-    companions.print_ready();
+    colocated_services.print_ready();
     // Container tooling waits for one of these log lines from Apache Kafka.
     let id = server.node_id();
     info!("[BrokerLifecycleManager id={id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.");
@@ -224,7 +224,7 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
     };
     info!("[BrokerServer id={id}] shutting down");
     let shutdown = async {
-        companions.stop().await;
+        colocated_services.stop().await;
         server.shutdown().await;
     };
     tokio::select! {

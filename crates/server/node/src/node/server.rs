@@ -30,7 +30,7 @@ use ottla_control_plane::config::tiering::TieringConfig;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
 use ottla_control_plane::quorum::{BrokerOptions, METADATA_DIR, Quorum};
 use ottla_data_plane::context::{Node, Role};
-use ottla_data_plane::net::listener::{self, Admissions};
+use ottla_data_plane::net::listener::{self, ConnectionLimiter};
 use ottla_log::metadata::config::directory_names;
 use ottla_log::metadata::format::format_if_new;
 use ottla_log::metadata::image::{MetadataImage, ScramImage};
@@ -45,11 +45,11 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 
 use super::startup_topics::StartupTopics;
-use super::{directories, founding, full_disks, pauses};
+use super::{directories, bootstrap_check, full_disks, pauses};
 use crate::delegation_tokens;
-use crate::metrics::endpoint::Observed;
+use crate::metrics::endpoint::MetricsSources;
 use crate::net::acceptors;
-use crate::net::endpoints::{self, Advertised, Bound, Ports};
+use crate::net::endpoints::{self, AdvertisedAddresses, BoundListener, Ports};
 use crate::net::ports::{Reserved, host_and_port};
 
 /// How often the node checks that it still has a working log directory.
@@ -72,7 +72,7 @@ pub struct Server {
     controllers: JoinHandle<()>,
     /// Serves the metrics, closes connections above the limit, reloads certificates, reports
     /// pauses and removes expired tokens, until the node has ended.
-    _chores: JoinSet<()>,
+    _background_tasks: JoinSet<()>,
 }
 
 impl Server {
@@ -98,8 +98,8 @@ impl Server {
         let tiering = tiering_config(&config)?;
         // Loading the logs and finding the other nodes can take minutes, and a probe without an answer
         // would have the node restarted.
-        let observed = Observed::new(&config).map_err(StartError::Config)?;
-        let mut chores = observed.serve(endpoints::open_metrics(&config).await?);
+        let observed = MetricsSources::new(&config).map_err(StartError::Config)?;
+        let mut tasks = observed.serve(endpoints::open_metrics(&config).await?);
         let mut random = Random::from_entropy();
         let format = format_options(&config, &clock);
         let is_new = format_if_new(&format, &mut random)?;
@@ -133,8 +133,8 @@ impl Server {
         let (bound, ports) = open_listeners(&parts, quorum.is_alone(), quorum.stored_users()).await?;
         parts.authentication().note_listed_authorities(&config).map_err(|error| StartError::Config(error.0))?;
         let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
-        let for_controllers = for_controllers.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
-        let Advertised { brokers: advertised, controller } = endpoints::advertised(&config, &ports).await;
+        let for_controllers = for_controllers.into_iter().map(BoundListener::listen).collect::<Result<_, _>>()?;
+        let AdvertisedAddresses { brokers: advertised, controller } = endpoints::advertised(&config, &ports).await;
         let address = advertised.first().map(|endpoint| host_and_port(&endpoint.host, endpoint.port));
         let address = address.or_else(|| controller.as_ref().map(|endpoint| host_and_port(&endpoint.host, endpoint.port)));
         if let Some(controller) = controller {
@@ -165,11 +165,11 @@ impl Server {
 
         // The other controllers can elect a leader only with this one's vote, so it listens to them
         // before it knows any leader.
-        let admissions = Admissions::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
-        chores.spawn(boxed(Arc::clone(&node.authentication).follow_changes(dynamic_config, clock)));
-        chores.spawn(boxed(listener::close_excess(Arc::clone(&node), Arc::clone(&admissions))));
-        chores.spawn(boxed(pauses::report()));
-        chores.spawn(boxed(delegation_tokens::remove_expired(Arc::clone(&node))));
+        let admissions = ConnectionLimiter::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
+        tasks.spawn(boxed(Arc::clone(&node.authentication).follow_changes(dynamic_config, clock)));
+        tasks.spawn(boxed(listener::close_excess(Arc::clone(&node), Arc::clone(&admissions))));
+        tasks.spawn(boxed(pauses::report()));
+        tasks.spawn(boxed(delegation_tokens::remove_expired(Arc::clone(&node))));
         let role = Role::Controller(Arc::clone(&node));
         let controllers = tokio::spawn(boxed(acceptors::run(role, Arc::clone(&config), for_controllers, Arc::clone(&admissions))));
         let mut server = Server {
@@ -180,7 +180,7 @@ impl Server {
             metadata_without_space,
             address: address.unwrap_or_default(),
             controllers,
-            _chores: chores,
+            _background_tasks: tasks,
         };
         if let Some(broker) = broker {
             let replicas = Arc::clone(broker.replicas());
@@ -269,7 +269,7 @@ impl Server {
             }
             let before = std::mem::replace(&mut refused, self.metadata_without_space.load(Ordering::Relaxed));
             if refused > before {
-                let is_due = full_disks::ends_for_metadata(&self.node, self.broker.as_ref().map(|role| &*role.broker)).await;
+                let is_due = full_disks::must_exit_for_metadata(&self.node, self.broker.as_ref().map(|role| &*role.broker)).await;
                 let now_ms = self.node.clock.monotonic_ms();
                 if is_due && due_at_ms.is_some_and(|due_at_ms| now_ms - due_at_ms < FULL_EPISODE_MS) {
                     let dir = config.metadata_log_dir.display();
@@ -320,7 +320,7 @@ pub(super) async fn open_listeners(
     parts: &NodeParts,
     is_alone: bool,
     users: ScramImage,
-) -> Result<(Vec<Bound<Reserved>>, Ports), StartError> {
+) -> Result<(Vec<BoundListener<Reserved>>, Ports), StartError> {
     let config = parts.dynamic_config().current();
     let opened = endpoints::open(parts.dynamic_config(), parts.authentication(), is_alone && config.is_broker()).await?;
     match parts.authentication().load(&config, users) {
@@ -353,7 +353,7 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
     for warning in directory_names::check(config.originals()).map_err(|error| StartError::Config(error.to_string()))? {
         warn!("{warning}");
     }
-    founding::check(config, config.metadata_log_dir.join(META_PROPERTIES).exists())?;
+    bootstrap_check::check(config, config.metadata_log_dir.join(META_PROPERTIES).exists())?;
     let misplaced = config.log_dirs.iter().filter(|dir| **dir != config.metadata_log_dir).map(|dir| dir.join(METADATA_DIR));
     match misplaced.into_iter().find(|path| path.exists()) {
         Some(path) => {

@@ -6,7 +6,7 @@ use ottla_control_plane::quorum::QuorumError;
 use ottla_log::metadata::format::FormatError;
 use ottla_log::storage::log_dirs::OpenError;
 
-use crate::node::founding::OtherNodes;
+use crate::node::bootstrap_check::OtherNodes;
 
 /// Why a node cannot start. Each error is one line for a person.
 #[derive(Debug, thiserror::Error)]

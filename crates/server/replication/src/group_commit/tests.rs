@@ -18,7 +18,7 @@ use ottla_wire::protocol::records::Records;
 use tokio::runtime::{Builder, Runtime};
 
 use super::*;
-use crate::copies::{Copies, Unsettled};
+use crate::fetch_states::{FetchStates, FollowUps};
 use crate::host::Host;
 use crate::leader::FollowerFetch;
 use crate::partition::FetchParams;
@@ -83,11 +83,11 @@ impl Fixture {
     }
 
     /// Returns a fetcher state that has just appended one record from the leader.
-    fn copied(&self) -> Copies {
-        let mut copies = Copies::new(2, Arc::clone(&self.host), 1000);
+    fn copied(&self) -> FetchStates {
+        let mut copies = FetchStates::new(2, Arc::clone(&self.host), 1000);
         copies.follow((TOPIC, 0), Arc::clone(&self.partition), EPOCH);
         let data = PartitionData { records: Some(Records::Bytes(batch(0))), high_watermark: 0, log_start_offset: 0, ..Default::default() };
-        copies.take((TOPIC, 0), &data, &mut Unsettled::default());
+        copies.take((TOPIC, 0), &data, &mut FollowUps::default());
         assert_eq!(self.log.log_end_offset(), 1);
         copies
     }

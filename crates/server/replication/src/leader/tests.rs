@@ -115,14 +115,14 @@ fn the_leader_knows_for_which_followers_the_high_watermark_waits() {
 }
 
 #[test]
-fn below_the_minimum_the_high_watermark_stands() {
+fn the_high_watermark_does_not_advance_under_min_isr() {
     let mut it = Fixture::new(&[1]);
     (it.log_end_offset, it.min_insync_replicas) = (10, 2);
     assert_eq!(it.high_watermark(), None);
 }
 
 #[test]
-fn a_follower_that_is_about_to_join_counts_until_it_stops() {
+fn a_joining_follower_holds_the_high_watermark_until_it_stops() {
     let mut it = Fixture::new(&[1]);
     it.log_end_offset = 10;
     it.fetch(2, 10).expect("noted");
@@ -137,7 +137,7 @@ fn a_follower_that_is_about_to_join_counts_until_it_stops() {
 }
 
 #[test]
-fn a_pending_change_counts_as_if_it_had_and_had_not_been_made() {
+fn a_pending_isr_change_uses_the_maximal_isr() {
     let mut it = Fixture::new(&[1, 2]);
     it.log_end_offset = 10;
     it.fetch(2, 10).expect("noted");
@@ -197,7 +197,7 @@ fn a_follower_must_reach_the_leader_epoch() {
 }
 
 #[test]
-fn a_slow_follower_does_not_join_and_leave_in_turns() {
+fn a_slow_follower_does_not_flap_in_and_out_of_the_isr() {
     // Under min ISR the high watermark is frozen, so the slow follower passes it (KAFKA-19996).
     let mut it = Fixture::new(&[1]);
     (it.min_insync_replicas, it.high_watermark, it.log_end_offset) = (2, 5, 1000);

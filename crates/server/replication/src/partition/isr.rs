@@ -35,7 +35,7 @@ impl<L: ReplicaLog> Partition<L> {
             let state = self.state();
             let Ok(log) = state.leader_log(self.host.broker_id) else { return };
             let Some(mut followers) = state.followers() else { return };
-            followers.note_resting_fetches(&state.registration.isr);
+            followers.record_idle_fetches(&state.registration.isr);
             let moment = state.moment(&self.host, log, &image.cluster);
             let wants_change = followers.maybe_shrink(self.host.broker_id, &moment);
             if moment.high_watermark < moment.log_end_offset || !followers.all_end_at(moment.log_end_offset) {

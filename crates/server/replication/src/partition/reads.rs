@@ -7,10 +7,10 @@ use ottla_log::storage::log::{FetchIsolation, ReadInfo};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::Partition;
-use super::tiering::Standing;
+use super::tiering::TierStatus;
 use crate::leader::{FollowerFetch, Moment, Reader};
 use crate::replica_log::ReplicaLog;
-use crate::waiters::news::Watch;
+use crate::waiters::dirty_partitions::Watch;
 
 /// The parameters of a fetch from one partition.
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +57,7 @@ impl<L: ReplicaLog> Partition<L> {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
             // A superseded process has a stale log, and would call valid offsets out of range.
-            if state.gone || !self.host.is_registered() || state.standing == Standing::AwaitsStore {
+            if state.gone || !self.host.is_registered() || state.tier_status == TierStatus::AwaitsStore {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
             state.log.clone().ok_or(ErrorCode::KafkaStorageError)?
@@ -110,7 +110,7 @@ impl<L: ReplicaLog> Partition<L> {
     /// Marks a caught-up follower idle until the partition changes, if the leader needs nothing
     /// more from its fetches. Returns the watch that `begin` creates.
     #[doc(hidden)]
-    pub fn rest_follower(
+    pub fn mark_follower_idle(
         &self,
         follower: &FollowerFetch,
         fetch_offset: i64,
@@ -118,7 +118,7 @@ impl<L: ReplicaLog> Partition<L> {
     ) -> Option<Arc<Watch>> {
         let state = self.state();
         let isr = &state.registration.isr;
-        let mut followers = state.followers().filter(|followers| followers.may_rest(follower, fetch_offset, isr))?;
+        let mut followers = state.followers().filter(|followers| followers.may_go_idle(follower, fetch_offset, isr))?;
         let watch = begin()?;
         followers.rest(follower.replica_id, Arc::clone(&watch), isr);
         Some(watch)
@@ -144,7 +144,7 @@ impl<L: ReplicaLog> Partition<L> {
             if progressed.end {
                 self.note_lag();
             }
-            let is_overtaken = (progressed.end || progressed.start) && followers.is_resting(follower.replica_id);
+            let is_overtaken = (progressed.end || progressed.start) && followers.is_follower_idle(follower.replica_id);
             (advanced || progressed.start, wants_change, is_overtaken, is_stuck.then(|| Arc::clone(log)))
         };
         if let Some(log) = doubted {

@@ -10,7 +10,7 @@ use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration};
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::tiering::Standing;
+use super::tiering::TierStatus;
 use super::{Partition, State};
 use crate::replica_log::ReplicaLog;
 
@@ -70,9 +70,9 @@ impl<L: ReplicaLog> Partition<L> {
                 registration,
                 gone,
                 leading_since: None,
-                deposed_ms: None,
+                lost_leadership_ms: None,
                 followers: None,
-                standing: Standing::Unknown,
+                tier_status: TierStatus::Unknown,
             }) {
                 // The next call tries the lock again.
                 return false;

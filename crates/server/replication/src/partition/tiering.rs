@@ -18,7 +18,7 @@ use crate::replica_log::ReplicaLog;
 /// Whether a tiered replica's log can be trusted to be complete. A log may be empty because it is
 /// new, lost its disk, was truncated below its local start, or crashed during a rebuild.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum TierStatus {
     Unknown,
     /// A follower in the ISR, which has all committed records.
     InSync,
@@ -27,17 +27,17 @@ pub(super) enum Standing {
     /// Elected, and reconciled with remote storage.
     Compared,
     /// Elected from the ISR, so it knows the previous leader's log start offset.
-    Succeeded,
+    ElectedFromIsr,
 }
 
 /// The remote log state that a leader elected with an empty or short log adopts.
-pub struct Inheritance {
+pub struct RemoteLogState {
     pub log_start_offset: i64,
     /// The end of the remote log, and the markers for the transactions open there.
     pub end: Option<(RemoteEnd, Vec<u8>)>,
 }
 
-impl Inheritance {
+impl RemoteLogState {
     fn apply(self, log: &Log) -> Result<(), StorageError> {
         let start = self.log_start_offset;
         let Some((end, markers)) = self.end.filter(|(end, _)| end.next_offset >= log.log_end_offset()) else {
@@ -61,29 +61,29 @@ impl Inheritance {
 }
 
 impl<L: ReplicaLog> State<L> {
-    pub(super) fn next_standing(&self, host: &Host) -> Standing {
+    pub(super) fn next_tier_status(&self, host: &Host) -> TierStatus {
         let registration = &self.registration;
-        let Some(log) = self.log.as_ref().filter(|log| log.is_tiered() && host.is_registered()) else { return Standing::Unknown };
+        let Some(log) = self.log.as_ref().filter(|log| log.is_tiered() && host.is_registered()) else { return TierStatus::Unknown };
         if registration.leader != host.broker_id {
             return if registration.has_leader() && registration.isr.contains(&host.broker_id) {
-                Standing::InSync
+                TierStatus::InSync
             } else {
-                Standing::Unknown
+                TierStatus::Unknown
             };
         }
-        let is_clean = self.standing == Standing::InSync && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
+        let is_clean = self.tier_status == TierStatus::InSync && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
         // A paused leader may see both its replacement and its re-election in one delta.
         let has_stayed = self.leading_since.is_some() && !(self.is_unclean() && log.latest_epoch() < Some(registration.leader_epoch));
-        let is_trusted = is_clean || self.standing == Standing::Compared || has_stayed || registration.leader_epoch == 0;
+        let is_trusted = is_clean || self.tier_status == TierStatus::Compared || has_stayed || registration.leader_epoch == 0;
         let has_tiered =
             || [METADATA_TOPIC, OWNER_TOPIC].iter().any(|name| host.image().topics.topic(name).is_some()) || is_restored(&host.image());
         // With one replica, nothing else would reveal that the disk was rolled back.
         let is_alone = registration.replicas.len() == 1;
         let must_ask = !is_trusted && (is_alone || self.seems_short(log)) && has_tiered();
         match must_ask {
-            true => Standing::AwaitsStore,
-            false if is_clean || self.standing == Standing::Succeeded => Standing::Succeeded,
-            false => Standing::Unknown,
+            true => TierStatus::AwaitsStore,
+            false if is_clean || self.tier_status == TierStatus::ElectedFromIsr => TierStatus::ElectedFromIsr,
+            false => TierStatus::Unknown,
         }
     }
 
@@ -99,10 +99,10 @@ impl<L: ReplicaLog> State<L> {
     }
 
     /// Persists a non-leader's completeness status in its log, so that it survives a restart.
-    pub(super) fn keep_standing(&self) -> Result<(), StorageError> {
-        match (&self.log, self.standing) {
-            (Some(log), Standing::InSync) => log.set_lost_end(false),
-            (Some(log), Standing::AwaitsStore) if self.is_unclean() => log.set_lost_end(true),
+    pub(super) fn persist_tier_status(&self) -> Result<(), StorageError> {
+        match (&self.log, self.tier_status) {
+            (Some(log), TierStatus::InSync) => log.set_lost_end(false),
+            (Some(log), TierStatus::AwaitsStore) if self.is_unclean() => log.set_lost_end(true),
             _ => Ok(()),
         }
     }
@@ -113,7 +113,7 @@ impl Partition {
     /// [`Partition::lead_after`].
     #[doc(hidden)]
     pub fn awaits_store(&self) -> bool {
-        self.state().standing == Standing::AwaitsStore
+        self.state().tier_status == TierStatus::AwaitsStore
     }
 
     /// Returns whether the log itself suggests that the store has records beyond it.
@@ -127,23 +127,23 @@ impl Partition {
     #[doc(hidden)]
     pub fn may_have_missed_start(&self) -> bool {
         let state = self.state();
-        state.standing != Standing::Succeeded && state.registration.replicas.len() > 1
+        state.tier_status != TierStatus::ElectedFromIsr && state.registration.replicas.len() > 1
     }
 
     /// Starts leading in `leader_epoch`, continuing from the state in remote storage.
     #[doc(hidden)]
-    pub fn lead_after(&self, leader_epoch: i32, inheritance: Inheritance) -> Result<(), ErrorCode> {
+    pub fn lead_after(&self, leader_epoch: i32, inheritance: RemoteLogState) -> Result<(), ErrorCode> {
         self.check_disk()?;
         let begun = {
             let mut state = self.state_mut();
             state.check_leader_epoch(leader_epoch)?;
-            if state.gone || state.standing != Standing::AwaitsStore {
+            if state.gone || state.tier_status != TierStatus::AwaitsStore {
                 return Ok(());
             }
             let log = state.log.clone().ok_or(ErrorCode::KafkaStorageError)?;
             let inherited = if log.is_tiered() { inheritance.apply(&log) } else { Ok(()) };
             inherited.and_then(|()| {
-                state.standing = Standing::Compared;
+                state.tier_status = TierStatus::Compared;
                 state.take_role(&self.host, true)
             })
         };
@@ -207,7 +207,7 @@ impl Partition {
     /// Returns the offset that uploads must reach before skipping ahead pays off. A skip discards
     /// the local records, so it must save more than those, or a whole segment. `records` are the
     /// next to replicate, and give an estimate of the bytes per offset.
-    pub(crate) fn worthwhile_skip(&self, records: &[u8]) -> Option<i64> {
+    pub(crate) fn min_skip_offset(&self, records: &[u8]) -> Option<i64> {
         let log = self.log().ok().filter(|log| log.tier_config().is_some_and(|config| config.skips_uploaded))?;
         let log_end_offset = log.log_end_offset();
         let offsets = Batches::new(records).map_while(Result::ok).last()?.header().next_offset().saturating_sub(log_end_offset);

@@ -16,7 +16,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 
 use super::{Replicas, assigned_directory};
-use crate::detour::{self, Work};
+use crate::stall_bypass::{self, Work};
 use crate::partition::Partition;
 
 /// What to do with a partition.
@@ -27,7 +27,7 @@ pub(super) enum Change {
     /// Creates, updates or removes the partition to match its registration.
     Apply,
     /// Reapplies the partition's role, because the broker's registration changed.
-    Retake,
+    ReapplyRole,
     Configure,
     /// Creates its log if it has none.
     OpenLog,
@@ -35,7 +35,7 @@ pub(super) enum Change {
 
 /// The partitions whose changes are not done although the image is published.
 #[derive(Default)]
-pub(super) struct Arrears {
+pub(super) struct Backlog {
     /// The partitions whose deferred changes are being applied.
     due: BTreeSet<TopicPartition>,
     /// The partitions with stuck helper threads, and the number of those threads.
@@ -49,15 +49,15 @@ impl Replicas {
         Arc::new_cyclic(|this| Replicas { this: Weak::clone(this), ..self })
     }
 
-    fn arrears(&self) -> MutexGuard<'_, Arrears> {
-        self.arrears.lock()
+    fn backlog(&self) -> MutexGuard<'_, Backlog> {
+        self.backlog.lock()
     }
 
     /// Returns whether a partition may not know yet what the published image says of it.
     #[doc(hidden)]
     pub fn is_behind(&self, topic_partition: &TopicPartition) -> bool {
-        let arrears = self.arrears();
-        arrears.due.contains(topic_partition) || self.host.behind().contains(topic_partition)
+        let backlog = self.backlog();
+        backlog.due.contains(topic_partition) || self.host.behind().contains(topic_partition)
     }
 
     /// Applies the changes deferred because of a stalled disk. Called about once a second.
@@ -69,20 +69,20 @@ impl Replicas {
         let Some(_changing) = self.changing.try_lock() else { return };
         let (image, mut due) = (self.image(), self.host.behind().clone());
         due.retain(|name| !self.must_wait(name, &image));
-        self.arrears().due.clone_from(&due);
+        self.backlog().due.clone_from(&due);
         self.host.behind().retain(|name| !due.contains(name));
         let all = |change| due.iter().map(move |name| (change, name.clone()));
-        self.change_all(&image, [Change::Remove, Change::Apply, Change::Retake, Change::Configure].into_iter().flat_map(all).collect());
-        self.arrears().due.clear();
+        self.change_all(&image, [Change::Remove, Change::Apply, Change::ReapplyRole, Change::Configure].into_iter().flat_map(all).collect());
+        self.backlog().due.clear();
         // An ISR change request or its response may have been deferred too.
         due.iter().for_each(|name| self.host.want_isr_change(name));
     }
 
     /// Makes the changes in their order. The caller holds `changing`.
     pub(super) fn change_all(&self, image: &Arc<MetadataImage>, changes: Vec<(Change, TopicPartition)>) {
-        let round = Round { image: Arc::clone(image), configs: Mutex::default() };
+        let round = ChangeContext { image: Arc::clone(image), configs: Mutex::default() };
         let changed = match self.this.upgrade() {
-            Some(replicas) => detour::run_all(Changing { replicas, round }, changes),
+            Some(replicas) => stall_bypass::run_all(ChangeWork { replicas, round }, changes),
             None => changes.iter().map(|(change, name)| self.change(*change, name, &round)).collect(),
         };
         // Assign all at the end, because each new assignment interrupts a fetch in flight.
@@ -90,10 +90,10 @@ impl Replicas {
     }
 
     /// Returns the partition if its fetcher may have to change.
-    fn change(&self, change: Change, name: &TopicPartition, round: &Round) -> Option<Arc<Partition>> {
+    fn change(&self, change: Change, name: &TopicPartition, round: &ChangeContext) -> Option<Arc<Partition>> {
         let image = &*round.image;
         if self.must_wait(name, image) {
-            self.host.put_off(name);
+            self.host.defer_partition(name);
             return None;
         }
         let topic = image.topics.topic(&name.topic);
@@ -106,7 +106,7 @@ impl Replicas {
                 None
             }
             Change::Apply => self.apply(topic?, name.partition, topic?.partition(name.partition)?, image),
-            Change::Retake => hosted().inspect(|partition| partition.update(&partition.registration())),
+            Change::ReapplyRole => hosted().inspect(|partition| partition.update(&partition.registration())),
             Change::Configure => {
                 let partition = hosted()?;
                 partition.set_max_decompressed_message_bytes((self.record_limits)(image, &name.topic));
@@ -124,7 +124,7 @@ impl Replicas {
 
     fn must_wait(&self, name: &TopicPartition, image: &MetadataImage) -> bool {
         let is_stalled = self.log_dirs.has_stalled_directory();
-        if self.arrears().stuck.contains_key(name) {
+        if self.backlog().stuck.contains_key(name) {
             return is_stalled || !self.log_dirs.healths().iter().any(|(_, health)| health.is_given_up());
         }
         if !is_any_stalled() {
@@ -138,13 +138,13 @@ impl Replicas {
 }
 
 /// What the changes for one image share.
-struct Round {
+struct ChangeContext {
     image: Arc<MetadataImage>,
     /// Cached per topic, because throttled replica lists can have thousands of entries.
     configs: Mutex<HashMap<Uuid, Arc<LogConfig>>>,
 }
 
-impl Round {
+impl ChangeContext {
     fn config(&self, replicas: &Replicas, partition: &Partition) -> Arc<LogConfig> {
         let mut configs = self.configs.lock();
         let new = || (replicas.log_configs)(&self.image, &partition.topic_partition().topic);
@@ -152,12 +152,12 @@ impl Round {
     }
 }
 
-struct Changing {
+struct ChangeWork {
     replicas: Arc<Replicas>,
-    round: Round,
+    round: ChangeContext,
 }
 
-impl Work for Changing {
+impl Work for ChangeWork {
     type Item = (Change, TopicPartition);
     type Output = Option<Arc<Partition>>;
 
@@ -166,16 +166,16 @@ impl Work for Changing {
     }
 
     fn leave(&self, (_, name): &Self::Item) {
-        *self.replicas.arrears().stuck.entry(name.clone()).or_default() += 1;
-        self.replicas.host.put_off(name);
+        *self.replicas.backlog().stuck.entry(name.clone()).or_default() += 1;
+        self.replicas.host.defer_partition(name);
     }
 
-    fn end_late(&self, (_, name): &Self::Item) {
-        let mut arrears = self.replicas.arrears();
-        if let Some(others) = arrears.stuck.remove(name).map(|threads| threads - 1).filter(|&others| others > 0) {
-            arrears.stuck.insert(name.clone(), others);
+    fn finish_abandoned(&self, (_, name): &Self::Item) {
+        let mut backlog = self.replicas.backlog();
+        if let Some(others) = backlog.stuck.remove(name).map(|threads| threads - 1).filter(|&others| others > 0) {
+            backlog.stuck.insert(name.clone(), others);
         }
         // The late change applied a possibly stale image, so apply the latest one.
-        self.replicas.host.put_off(name);
+        self.replicas.host.defer_partition(name);
     }
 }

@@ -14,7 +14,7 @@ use super::Replicas;
 use crate::leader_session::DEBUGGING_REPLICA;
 use crate::peer_offsets::{PeerOffsets, list_offset};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Extracts the error code, log start offset and records from a debugging fetch response.
 pub fn fetched(response: FetchResponse) -> (ErrorCode, i64, Bytes) {
@@ -57,7 +57,7 @@ impl Replicas {
                 relies_on_store: log_start_offset < local_log_start_offset,
             })
         };
-        let found = tokio::time::timeout(PATIENCE, asked).await.unwrap_or_else(|_| Err("does not answer".to_owned()));
+        let found = tokio::time::timeout(REQUEST_TIMEOUT, asked).await.unwrap_or_else(|_| Err("does not answer".to_owned()));
         found.map_err(|problem| format!("broker {broker_id} {problem}"))
     }
 }

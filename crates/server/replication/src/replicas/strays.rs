@@ -33,21 +33,21 @@ use tracing::{error, info, warn};
 use super::Replicas;
 use super::peers::fetched;
 use crate::peer_offsets::{end_of_epoch, list_offset};
-use crate::stray_comparison::{Place, count_same, has_expired, read_piece, segments, skip_expired};
+use crate::stray_comparison::{StrayPosition, count_same, has_expired, read_piece, segments, skip_expired};
 
 const SUFFIX: &str = "-stray";
 const MAX_NAME_BYTES: usize = 255;
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of attempts without progress after which a stray is logged and reported.
-const NOTEWORTHY_TRIES: u32 = 5;
+const TRIES_BEFORE_WARNING: u32 = 5;
 /// The maximum number of distinct reasons logged for keeping a stray.
-const MOST_REASONS: usize = 10;
+const MAX_REASONS: usize = 10;
 /// The maximum number of restarts of an interrupted comparison.
-const MOST_RESTARTS: u32 = 5;
+const MAX_RESTARTS: u32 = 5;
 const REFETCH_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
-struct Replaced {
+struct StrayLog {
     name: TopicPartition,
     topic_id: Uuid,
     /// The epoch of the last record and the offset after it, if there is one.
@@ -55,22 +55,22 @@ struct Replaced {
     log_start_offset: i64,
     progress: Progress,
     restarts: u32,
-    vain_tries: u32,
+    failed_tries: u32,
     /// The reasons for keeping the stray that were already logged.
     told: BTreeSet<String>,
 }
 
-impl Replaced {
-    fn of(log: &Log) -> Option<Replaced> {
+impl StrayLog {
+    fn of(log: &Log) -> Option<StrayLog> {
         let (log_start_offset, end) = (log.log_start_offset(), log.log_end_offset());
-        Some(Replaced {
+        Some(StrayLog {
             name: log.topic_partition().clone(),
             topic_id: log.topic_id()?,
             last: (end > log_start_offset).then(|| (log.epoch_of(end - 1), end)),
             log_start_offset,
             progress: Progress::default(),
             restarts: 0,
-            vain_tries: 0,
+            failed_tries: 0,
             told: BTreeSet::new(),
         })
     }
@@ -80,15 +80,15 @@ impl Replaced {
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Progress {
     /// The batches before this place have expired.
-    expired: Place,
+    expired: StrayPosition,
     /// The records from the leader's log start to this offset are verified.
     end: i64,
     /// The position at which the comparison resumes.
-    piece: Place,
+    piece: StrayPosition,
 }
 
 /// Why a stray is not deleted. Each string is logged after "because".
-enum Kept {
+enum KeepReason {
     ForGood(String),
     ForNow(String),
     /// The balancer may not act any more, or the stray's log directory is offline.
@@ -98,7 +98,7 @@ enum Kept {
 #[derive(Default)]
 pub(super) struct Strays {
     /// The strays that are candidates for deletion, by path.
-    replaced: Mutex<BTreeMap<PathBuf, Replaced>>,
+    replaced: Mutex<BTreeMap<PathBuf, StrayLog>>,
     /// The cached stray listing of each log directory.
     listings: Mutex<BTreeMap<PathBuf, Listing>>,
     /// The number of logs quarantined since startup.
@@ -109,7 +109,7 @@ pub(super) struct Strays {
 type Listing = (usize, Vec<(PathBuf, u64)>);
 
 impl Strays {
-    fn replaced(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Replaced>> {
+    fn replaced(&self) -> MutexGuard<'_, BTreeMap<PathBuf, StrayLog>> {
         self.replaced.lock()
     }
 }
@@ -118,44 +118,44 @@ fn is_stray(path: &Path) -> bool {
     path.to_string_lossy().ends_with(SUFFIX)
 }
 
-async fn in_time<T, E: Display>(asked: impl Future<Output = Result<T, E>>) -> Result<T, Kept> {
-    let answer = timeout(PATIENCE, asked).await.map_err(|_| Kept::ForNow("the leader does not answer".to_owned()))?;
-    answer.map_err(|error| Kept::ForNow(format!("a request to the leader fails ({error})")))
+async fn with_timeout<T, E: Display>(asked: impl Future<Output = Result<T, E>>) -> Result<T, KeepReason> {
+    let answer = timeout(REQUEST_TIMEOUT, asked).await.map_err(|_| KeepReason::ForNow("the leader does not answer".to_owned()))?;
+    answer.map_err(|error| KeepReason::ForNow(format!("a request to the leader fails ({error})")))
 }
 
-async fn read_stray<T: Send + 'static>(read: impl FnOnce() -> Result<T, InspectError> + Send + 'static) -> Result<T, Kept> {
-    spawn_blocking(read).await.map_err(|_| Kept::Stopped)?.map_err(|error| Kept::ForGood(format!("it cannot be read: {error}")))
+async fn read_stray<T: Send + 'static>(read: impl FnOnce() -> Result<T, InspectError> + Send + 'static) -> Result<T, KeepReason> {
+    spawn_blocking(read).await.map_err(|_| KeepReason::Stopped)?.map_err(|error| KeepReason::ForGood(format!("it cannot be read: {error}")))
 }
 
-fn records_in(response: FetchResponse) -> Result<Bytes, Kept> {
+fn records_in(response: FetchResponse) -> Result<Bytes, KeepReason> {
     let (error, _, records) = fetched(response);
     let reason = || format!("the leader answers a fetch with {}", error.name());
     match error {
         ErrorCode::None => Ok(records),
-        _ if error.is_retriable() || error == ErrorCode::OffsetOutOfRange => Err(Kept::ForNow(reason())),
-        _ => Err(Kept::ForGood(reason())),
+        _ if error.is_retriable() || error == ErrorCode::OffsetOutOfRange => Err(KeepReason::ForNow(reason())),
+        _ => Err(KeepReason::ForGood(reason())),
     }
 }
 
 /// Asks again after an empty response, because a read from a bucket can outlast a fetch.
-async fn fetch(leader: &Connection, request: &FetchRequest, rate: &impl Fn() -> Option<u64>) -> Result<Bytes, Kept> {
+async fn fetch(leader: &Connection, request: &FetchRequest, rate: &impl Fn() -> Option<u64>) -> Result<Bytes, KeepReason> {
     let fetching = async {
         loop {
-            rate().ok_or(Kept::Stopped)?;
-            let records = records_in(in_time(leader.send(request)).await?)?;
+            rate().ok_or(KeepReason::Stopped)?;
+            let records = records_in(with_timeout(leader.send(request)).await?)?;
             if !records.is_empty() {
                 return Ok(records);
             }
             sleep(REFETCH_PAUSE).await;
         }
     };
-    timeout(PATIENCE, fetching).await.unwrap_or_else(|_| Ok(Bytes::new()))
+    timeout(REQUEST_TIMEOUT, fetching).await.unwrap_or_else(|_| Ok(Bytes::new()))
 }
 
 /// Waits as long as `bytes` take at the rate, which may change meanwhile.
-async fn pace(mut bytes: u64, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
+async fn pace(mut bytes: u64, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
     while bytes > 0 {
-        let bytes_per_second = rate().ok_or(Kept::Stopped)?;
+        let bytes_per_second = rate().ok_or(KeepReason::Stopped)?;
         let part = bytes.min(bytes_per_second);
         sleep(Duration::from_secs_f64(part as f64 / bytes_per_second as f64)).await;
         bytes -= part;
@@ -177,20 +177,20 @@ fn delete(path: &Path) -> Result<(), String> {
 
 impl Replicas {
     /// Quarantines the logs that `image` does not assign to this broker.
-    pub(super) fn set_strays_aside(&self, image: &MetadataImage) {
+    pub(super) fn quarantine_strays(&self, image: &MetadataImage) {
         let expected = |found: &TopicPartition| {
             let topic = image.topics.topic(&found.topic)?;
             topic.partition(found.partition)?.replicas.contains(&self.host.broker_id).then_some(topic.id)
         };
         let unexpected = self.log_dirs.logs().into_iter().filter(|log| expected(log.topic_partition()).is_none());
-        let replaced: Vec<_> = unexpected.filter_map(|log| Some((Replaced::of(&log)?, log))).collect();
+        let replaced: Vec<_> = unexpected.filter_map(|log| Some((StrayLog::of(&log)?, log))).collect();
         self.log_dirs.settle(&expected);
         *self.strays.replaced() = replaced.into_iter().map(|(it, log)| (log.dir(), it)).filter(|(path, _)| is_stray(path)).collect();
     }
 
     /// Quarantines the log of a replica that was reassigned while this broker was running.
-    pub(super) fn set_replaced_aside(&self, log: &Log) {
-        let (name, replaced) = (log.topic_partition(), Replaced::of(log));
+    pub(super) fn quarantine_replaced(&self, log: &Log) {
+        let (name, replaced) = (log.topic_partition(), StrayLog::of(log));
         if let Err(failure) = self.log_dirs.mark_stray(name) {
             return error!("the log of {name} could not be quarantined: {failure}");
         }
@@ -214,7 +214,7 @@ impl Replicas {
             fs::list_dirs(log_dir).into_iter().flatten().filter(|path| is_stray(path)).map(|path| (path.clone(), size(&path))).collect()
         });
         strays.retain(|(path, _)| fs::exists(path));
-        let stays = |path: &Path| !deletes || self.strays.replaced().get(path).is_none_or(|it| it.vain_tries >= NOTEWORTHY_TRIES);
+        let stays = |path: &Path| !deletes || self.strays.replaced().get(path).is_none_or(|it| it.failed_tries >= TRIES_BEFORE_WARNING);
         let bytes = strays.iter().filter(|(path, _)| stays(path)).map(|(_, size)| size).sum();
         listings.lock().insert(log_dir.to_owned(), (additions, strays));
         bytes
@@ -229,17 +229,17 @@ impl Replicas {
             let is_online = || self.log_dirs.directories().iter().any(|dir| dir.online && path.parent() == Some(&dir.path));
             let rate = || rate().filter(|_| is_online());
             let (shown, doomed, before) = (path.display(), path.clone(), stray.progress.end);
-            match self.judge(&path, &mut stray, &rate).await.and_then(|()| rate().ok_or(Kept::Stopped)) {
+            match self.verify_stray(&path, &mut stray, &rate).await.and_then(|()| rate().ok_or(KeepReason::Stopped)) {
                 Ok(_) => match spawn_blocking(move || delete(&doomed)).await.unwrap_or_else(|error| Err(error.to_string())) {
                     Ok(()) => info!("deleted {shown}, because other brokers have replaced this replica (balancer.delete.strays)"),
                     Err(error) => warn!("{shown} cannot be deleted: {error}"),
                 },
-                Err(Kept::ForGood(reason)) => warn!("{shown} stays, because {reason}"),
+                Err(KeepReason::ForGood(reason)) => warn!("{shown} stays, because {reason}"),
                 Err(kept) => {
-                    stray.vain_tries = if stray.progress.end > before { 0 } else { stray.vain_tries };
-                    if let Kept::ForNow(reason) = kept {
-                        stray.vain_tries = stray.vain_tries.saturating_add(1);
-                        if stray.vain_tries >= NOTEWORTHY_TRIES && stray.told.len() < MOST_REASONS && stray.told.insert(reason.clone()) {
+                    stray.failed_tries = if stray.progress.end > before { 0 } else { stray.failed_tries };
+                    if let KeepReason::ForNow(reason) = kept {
+                        stray.failed_tries = stray.failed_tries.saturating_add(1);
+                        if stray.failed_tries >= TRIES_BEFORE_WARNING && stray.told.len() < MAX_REASONS && stray.told.insert(reason.clone()) {
                             warn!("{shown} stays for now, because {reason}");
                         }
                     }
@@ -252,46 +252,46 @@ impl Replicas {
     }
 
     /// Returns a stray's partition if all its replicas are in sync.
-    fn whole_partition(&self, stray: &Replaced) -> Result<Arc<PartitionRegistration>, Kept> {
+    fn in_sync_partition(&self, stray: &StrayLog) -> Result<Arc<PartitionRegistration>, KeepReason> {
         let partition = self.image().topics.topic_by_id(stray.topic_id).and_then(|topic| topic.partition(stray.name.partition)).cloned();
-        let partition = partition.ok_or_else(|| Kept::ForGood("the cluster no longer has its topic".to_owned()))?;
+        let partition = partition.ok_or_else(|| KeepReason::ForGood("the cluster no longer has its topic".to_owned()))?;
         let is_whole = partition.has_leader() && partition.isr.len() >= partition.replicas.len();
-        if is_whole { Ok(partition) } else { Err(Kept::ForNow("not all replicas of its partition are in sync".to_owned())) }
+        if is_whole { Ok(partition) } else { Err(KeepReason::ForNow("not all replicas of its partition are in sync".to_owned())) }
     }
 
-    fn check_unchanged(&self, stray: &Replaced, partition_epoch: i32) -> Result<(), Kept> {
-        let holds = self.whole_partition(stray)?.partition_epoch == partition_epoch;
-        if holds { Ok(()) } else { Err(Kept::ForNow("the leader or the replicas of its partition keep changing".to_owned())) }
+    fn check_unchanged(&self, stray: &StrayLog, partition_epoch: i32) -> Result<(), KeepReason> {
+        let holds = self.in_sync_partition(stray)?.partition_epoch == partition_epoch;
+        if holds { Ok(()) } else { Err(KeepReason::ForNow("the leader or the replicas of its partition keep changing".to_owned())) }
     }
 
-    async fn judge(&self, path: &Path, stray: &mut Replaced, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
+    async fn verify_stray(&self, path: &Path, stray: &mut StrayLog, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
         if stray.progress != Progress::default() {
             // The cluster may have lost records that an earlier attempt verified. Resuming only
             // avoids repeating fetches while the comparison is blocked.
             self.compare_rest(path, stray, rate).await?;
             (stray.progress, stray.restarts) = (Progress::default(), stray.restarts + 1);
-            if stray.restarts > MOST_RESTARTS {
-                return Err(Kept::ForGood("its comparison with the leader is interrupted again and again".to_owned()));
+            if stray.restarts > MAX_RESTARTS {
+                return Err(KeepReason::ForGood("its comparison with the leader is interrupted again and again".to_owned()));
             }
         }
         self.compare_rest(path, stray, rate).await
     }
 
-    async fn compare_rest(&self, path: &Path, stray: &mut Replaced, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
-        rate().ok_or(Kept::Stopped)?;
-        let for_good = |reason: &str| Kept::ForGood(reason.to_owned());
-        let PartitionRegistration { leader, leader_epoch, partition_epoch, .. } = *self.whole_partition(stray)?;
+    async fn compare_rest(&self, path: &Path, stray: &mut StrayLog, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
+        rate().ok_or(KeepReason::Stopped)?;
+        let for_good = |reason: &str| KeepReason::ForGood(reason.to_owned());
+        let PartitionRegistration { leader, leader_epoch, partition_epoch, .. } = *self.in_sync_partition(stray)?;
         let Some((epoch, end)) = stray.last else { return Ok(()) };
         let epoch = epoch.ok_or_else(|| for_good("its records have no leader epoch by which to compare them"))?;
-        let connection = in_time(self.fetchers().ok_or(Kept::Stopped)?.spare_connection(leader)).await?;
+        let connection = with_timeout(self.fetchers().ok_or(KeepReason::Stopped)?.spare_connection(leader)).await?;
         // Most strays that must stay are found here, without a fetch.
-        let found = in_time(end_of_epoch(&connection, &stray.name, (self.host.broker_id, leader_epoch), epoch)).await?;
+        let found = with_timeout(end_of_epoch(&connection, &stray.name, (self.host.broker_id, leader_epoch), epoch)).await?;
         if found.0 != epoch || found.1 < end {
             return Err(for_good("the leader lacks its last records, which were either never acknowledged or lost in an unclean election"));
         }
         let dir = path.to_owned();
         let segments = Arc::new(read_stray(move || segments(&dir)).await?);
-        let start = self.explained_start(&segments, stray, (&connection, leader_epoch)).await?;
+        let start = self.verified_start(&segments, stray, (&connection, leader_epoch)).await?;
         if start >= end {
             return Err(for_good("the leader's log begins after its last record, so the two cannot be compared"));
         }
@@ -299,22 +299,22 @@ impl Replicas {
         // A comparison can take hours, in which the start and the retention may change. This also shows
         // that the leader still runs and leads.
         stray.progress.expired = (0, 0);
-        self.explained_start(&segments, stray, (&connection, leader_epoch)).await?;
+        self.verified_start(&segments, stray, (&connection, leader_epoch)).await?;
         self.check_unchanged(stray, partition_epoch)
     }
 
     /// Returns where the leader's log begins, if all that the stray has before it has expired.
-    async fn explained_start(
+    async fn verified_start(
         &self,
         segments: &Arc<Vec<PathBuf>>,
-        stray: &mut Replaced,
+        stray: &mut StrayLog,
         (leader, leader_epoch): (&Connection, i32),
-    ) -> Result<i64, Kept> {
-        let (_, start) = in_time(list_offset(leader, &stray.name, self.host.broker_id, leader_epoch, EARLIEST_TIMESTAMP)).await?;
+    ) -> Result<i64, KeepReason> {
+        let (_, start) = with_timeout(list_offset(leader, &stray.name, self.host.broker_id, leader_epoch, EARLIEST_TIMESTAMP)).await?;
         let (config, now_ms) = ((self.log_configs)(&self.image(), &stray.name.topic), self.host.clock.now_ms());
         let (segments, place, starts) = (Arc::clone(segments), stray.progress.expired, (stray.log_start_offset, start));
         let place = read_stray(move || skip_expired(&segments, place, starts, |header| has_expired(header, &config, now_ms))).await?;
-        let early = || Kept::ForGood(format!("the leader's log begins at offset {start}, after records that are within retention.ms"));
+        let early = || KeepReason::ForGood(format!("the leader's log begins at offset {start}, after records that are within retention.ms"));
         stray.progress.expired = place.ok_or_else(early)?;
         Ok(start)
     }
@@ -323,10 +323,10 @@ impl Replicas {
     async fn compare(
         &self,
         segments: &Arc<Vec<PathBuf>>,
-        stray: &mut Replaced,
+        stray: &mut StrayLog,
         (leader, partition_epoch, start): (&Connection, i32, i64),
         rate: &impl Fn() -> Option<u64>,
-    ) -> Result<(), Kept> {
+    ) -> Result<(), KeepReason> {
         loop {
             let (segments, place) = (Arc::clone(segments), stray.progress.piece.max(stray.progress.expired));
             let Some((headers, next)) = read_stray(move || read_piece(&segments, place)).await? else { return Ok(()) };
@@ -338,10 +338,10 @@ impl Replicas {
                 let request = self.debugging_fetch(stray.topic_id, stray.name.partition, first.base_offset.max(start), max_bytes);
                 let records = fetch(leader, &request, rate).await?;
                 let lacks =
-                    |offset| Kept::ForGood(format!("the leader lacks its batch at offset {offset}, or has compacted or damaged it"));
+                    |offset| KeepReason::ForGood(format!("the leader lacks its batch at offset {offset}, or has compacted or damaged it"));
                 let (same, rest) = own.split_at(count_same(own, &records).map_err(lacks)?);
                 let last = same.last().ok_or_else(|| {
-                    Kept::ForNow("the leader sends no records in time; see its bucket, and on Apache Kafka the client quotas".to_owned())
+                    KeepReason::ForNow("the leader sends no records in time; see its bucket, and on Apache Kafka the client quotas".to_owned())
                 })?;
                 (stray.progress.end, own) = (last.next_offset(), rest);
                 pace(records.len() as u64, rate).await?;

@@ -80,7 +80,7 @@ impl Replicas {
                 if drains && !state.switched_off.contains_key(&name) {
                     state.draining.entry(name.clone()).and_modify(|is_done| *is_done = true);
                     drop(state);
-                    self.host.put_off(&name);
+                    self.host.defer_partition(&name);
                 }
                 continue;
             };

@@ -1,6 +1,6 @@
 mod disks;
 mod removal;
-mod resting;
+mod idle_followers;
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ use ottla_wire::protocol::messages::{
 
 use super::*;
 use crate::leader::{FollowerFetch, IsrChange};
-use crate::partition::succession::LeaderPatience;
+use crate::partition::leader_wait::LeaderWaitBudget;
 use crate::partition::{AcceptedIsr, FetchOutcome, FetchParams, FetchedRecords, PartitionAppendError};
 use crate::waiters::Waiter;
 
@@ -136,13 +136,13 @@ async fn a_connection_waits_for_a_wrong_leader_only_once_in_a_second() {
     let host = Arc::new(Host::new(BROKER, Arc::<ManualClock>::clone(&clock), 1000));
     let registration = it.replicas.partition("t", 0).expect("the partition").registration();
     let followed: Partition = Partition::new(&host, TopicPartition::new("t", 0), TOPIC, registration, None);
-    let patience = LeaderPatience::default();
+    let budget = LeaderWaitBudget::default();
     let waits = || {
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-        std::pin::pin!(followed.comes_to_lead(&patience)).poll(&mut context).is_pending()
+        std::pin::pin!(followed.await_leadership(&budget)).poll(&mut context).is_pending()
     };
     assert!(waits());
-    assert!(!followed.comes_to_lead(&patience).await);
+    assert!(!followed.await_leadership(&budget).await);
     assert!(!waits());
     clock.advance(1000);
     assert!(waits());
@@ -224,7 +224,7 @@ fn the_high_watermark_waits_for_the_other_replicas() {
 }
 
 #[tokio::test]
-async fn whoever_waits_for_a_partition_is_woken() {
+async fn partition_waiters_are_woken() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
     it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
@@ -240,7 +240,7 @@ async fn whoever_waits_for_a_partition_is_woken() {
 }
 
 #[test]
-fn a_reader_whose_log_left_ours_is_told_where() {
+fn a_diverged_reader_gets_the_diverging_epoch() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
     it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
@@ -265,7 +265,7 @@ fn a_reader_whose_log_left_ours_is_told_where() {
 }
 
 #[test]
-fn logs_that_nobody_wants_are_set_aside_at_the_first_image() {
+fn unassigned_logs_become_strays_at_the_first_image() {
     let dir = tempfile::tempdir().expect("a directory");
     {
         let mut it = open(dir.path());
@@ -297,7 +297,7 @@ fn a_restarted_broker_leads_only_after_its_registration() {
 }
 
 #[test]
-fn a_response_about_the_isr_and_newer_metadata_may_cross() {
+fn an_alter_partition_response_may_race_with_newer_metadata() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
     let follower = RegisterBrokerRecord { broker_id: 2, fenced: false, ..Default::default() };

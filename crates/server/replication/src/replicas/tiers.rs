@@ -38,7 +38,7 @@ pub(super) struct Tiers {
     configs: Option<TierConfigs>,
     pub(super) remote: OnceLock<Arc<dyn RemoteTier>>,
     /// Some partitions refuse appends; see [`Replicas::keep_room_for_uploads`].
-    pub(super) spares_disk: AtomicBool,
+    pub(super) reserves_disk: AtomicBool,
     /// No other lock is taken while this one is held.
     state: Mutex<State>,
 }
@@ -218,7 +218,7 @@ impl Replicas {
 
     /// Recovers missing leader epochs from remote storage. Called about once a second.
     #[doc(hidden)]
-    pub async fn complete_histories(&self) {
+    pub async fn recover_leader_epochs(&self) {
         let (Some(remote), now_ms) = (self.tiers.remote.get(), self.host.clock.monotonic_ms()) else { return };
         let due: Vec<_> = self.tiers.state().incomplete.extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms).collect();
         for (name, (_, tries)) in due {

@@ -18,7 +18,7 @@ use ottla_wire::protocol::messages::{
 
 use super::logs::Index;
 use super::partition::RestoredPartition;
-use super::store::{Result, Store, failed, side_by_side};
+use super::store::{Result, Store, failed, run_concurrently};
 
 // The types of records in `__consumer_offsets`.
 const LEGACY_OFFSET_COMMIT: i16 = 0;
@@ -72,7 +72,7 @@ impl Entry {
 /// and without the effect of tombstones after `tombstones_until_ms`.
 pub(super) async fn read(store: &Store, logs: &[RestoredPartition], until_ms: i64, tombstones_until_ms: i64) -> Result<Vec<Vec<Entry>>> {
     let parts = logs.iter().map(|log| read_one(store, log, until_ms, tombstones_until_ms).boxed()).collect();
-    side_by_side(16, parts).await
+    run_concurrently(16, parts).await
 }
 
 async fn read_one(store: &Store, log: &RestoredPartition, until_ms: i64, tombstones_until_ms: i64) -> Result<Vec<Entry>> {
@@ -117,7 +117,7 @@ macro_rules! cut_state {
     }};
 }
 
-struct Fitting<'a> {
+struct GroupAdjuster<'a> {
     by_name: BTreeMap<(&'a str, i32), &'a RestoredPartition>,
     by_id: BTreeMap<(Uuid, i32), &'a RestoredPartition>,
     share_states: BTreeSet<(String, Uuid, i32)>,
@@ -126,7 +126,7 @@ struct Fitting<'a> {
     now_ms: i64,
 }
 
-impl Fitting<'_> {
+impl GroupAdjuster<'_> {
     /// Returns whether the entry stays.
     fn share_state(&mut self, entry: &mut Entry) -> Result<bool> {
         let key: ShareSnapshotKey = message(0, entry.key.clone())?;
@@ -174,7 +174,7 @@ pub(super) async fn fit(
 ) -> Result<Vec<(String, Vec<String>)>> {
     logs.shared_sort_by_key(|log| log.topic != SHARE_GROUP_STATE);
     let entries = read(store, logs, i64::MAX, i64::MAX).await?;
-    let mut fitting = Fitting {
+    let mut fitting = GroupAdjuster {
         by_name: partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect(),
         by_id: partitions.iter().map(|it| ((it.topic_id, it.partition), it)).collect(),
         share_states: BTreeSet::new(),

@@ -22,8 +22,8 @@ use ottla_wire::internal::SharedSort;
 
 use super::cluster::{Backup, values};
 use super::plan::{BROKER_EPOCH, Plan, SNAPSHOT, has_run};
-use super::replicas::{self, Running};
-use super::store::{Result, Store, failed, side_by_side};
+use super::replicas::{self, LiveCluster};
+use super::store::{Result, Store, failed, run_concurrently};
 
 /// The file that marks a directory while it is being restored. It holds the new cluster's id.
 pub const UNFINISHED: &str = "restore-unfinished";
@@ -118,9 +118,9 @@ pub async fn restore(store: &Store, nodes: &[Node], plan: &mut Plan, users: &[Ve
         }
     }
     let (running, present) = match is_copy {
-        true => (Some(Running::OldCluster), None),
+        true => (Some(LiveCluster::OldCluster), None),
         false if has_run(store, &plan.cluster_id).await? => {
-            (Some(Running::NewCluster), Some(Backup::load(store, &plan.cluster_id).await?.metadata.image()?))
+            (Some(LiveCluster::NewCluster), Some(Backup::load(store, &plan.cluster_id).await?.metadata.image()?))
         }
         false => (None, None),
     };
@@ -138,16 +138,16 @@ pub async fn restore(store: &Store, nodes: &[Node], plan: &mut Plan, users: &[Ve
             parts.push(async move { replicas::create(store, dirs, partition, time_ms, running).await.map(drop) }.boxed());
         }
     }
-    side_by_side(32, parts).await?;
+    run_concurrently(32, parts).await?;
     brokers.iter().try_for_each(|(node, dirs)| node.close(dirs))
 }
 
 /// Appended to the cluster id in [`UNFINISHED`] when only the markers remain to be removed.
-const WHOLE: &str = " whole";
+const COMPLETE_SUFFIX: &str = " whole";
 
 /// What a restore finds in its directories.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum RestoreState {
     Nothing,
     /// A restore as this cluster was interrupted.
     Unfinished(String),
@@ -163,23 +163,23 @@ fn content(dir: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Fails if a directory has anything that an unfinished restore has not put there.
-pub fn inspect(dirs: &[&PathBuf]) -> Result<Found> {
-    let (mut found, mut used) = (Found::Nothing, Vec::<&PathBuf>::new());
+pub fn inspect(dirs: &[&PathBuf]) -> Result<RestoreState> {
+    let (mut found, mut used) = (RestoreState::Nothing, Vec::<&PathBuf>::new());
     for dir in dirs {
         let mark = fs::read_if_exists(&dir.join(UNFINISHED)).map_err(failed)?.unwrap_or_default();
         let mark = String::from_utf8_lossy(&mark);
-        match mark.strip_suffix(WHOLE) {
+        match mark.strip_suffix(COMPLETE_SUFFIX) {
             _ if mark.is_empty() => used.extend((!content(dir)?.is_empty()).then_some(*dir)),
-            Some(_) if matches!(found, Found::Unfinished(_)) => {}
-            Some(id) => found = Found::Whole(id.to_owned()),
-            None => found = Found::Unfinished(mark.to_string()),
+            Some(_) if matches!(found, RestoreState::Unfinished(_)) => {}
+            Some(id) => found = RestoreState::Whole(id.to_owned()),
+            None => found = RestoreState::Unfinished(mark.to_string()),
         }
     }
-    if let Found::Whole(id) = &found {
+    if let RestoreState::Whole(id) = &found {
         if dirs.iter().all(|dir| MetaProperties::read(dir).ok().flatten().is_some_and(|meta| meta.cluster_id == *id)) {
             return Ok(found);
         }
-        found = Found::Unfinished(id.clone());
+        found = RestoreState::Unfinished(id.clone());
     }
     match used.first() {
         Some(dir) => Err(failed(format!(
@@ -191,13 +191,13 @@ pub fn inspect(dirs: &[&PathBuf]) -> Result<Found> {
 }
 
 /// The marker files of a restore's directories, locked to exclude a second restore.
-pub struct Claim(Vec<(PathBuf, File)>);
+pub struct RestoreLock(Vec<(PathBuf, File)>);
 
-impl Claim {
+impl RestoreLock {
     /// Marks the directories, and clears what an interrupted restore has left in them.
-    pub fn new(dirs: &[&PathBuf], cluster_id: &str) -> Result<Claim> {
+    pub fn new(dirs: &[&PathBuf], cluster_id: &str) -> Result<RestoreLock> {
         inspect(dirs)?;
-        let mut claim = Claim(Vec::new());
+        let mut claim = RestoreLock(Vec::new());
         for dir in dirs {
             let path = dir.join(UNFINISHED);
             let file = fs::create_dir_all(dir).and_then(|()| fs::open_or_create(&path)).map_err(failed)?;
@@ -226,7 +226,7 @@ impl Claim {
     }
 
     pub fn finish(self, dirs: &[&PathBuf], cluster_id: &str) -> Result<()> {
-        self.write(&format!("{cluster_id}{WHOLE}"))?;
+        self.write(&format!("{cluster_id}{COMPLETE_SUFFIX}"))?;
         remove_marks(dirs)
     }
 }

@@ -25,7 +25,7 @@ const PIECE_BYTES: usize = 4 << 20;
 /// A tail below this size is stored in the index, to avoid a tiny object per round.
 const TAIL_BYTES: usize = 64 << 10;
 /// An index forgets a producer that has been silent for this long while others wrote.
-const PRODUCER_MS: i64 = 24 * 3_600_000;
+const PRODUCER_EXPIRY_MS: i64 = 24 * 3_600_000;
 
 /// The latest state of a transactional producer in a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,7 +61,7 @@ stored!(Index: time_ms, is_encrypted, log_start_offset, end_offset, last_epoch, 
 impl Index {
     /// Returns an index that stores all its batches inline.
     pub(super) fn holding(batches: &[Bytes]) -> Result<Index> {
-        let mut growing = Growing::from(Index::default());
+        let mut growing = IndexBuilder::from(Index::default());
         for batch in batches {
             growing.add(&BatchView::parse(batch).map_err(failed)?);
         }
@@ -162,7 +162,7 @@ impl Index {
     }
 }
 
-struct Growing {
+struct IndexBuilder {
     index: Index,
     tail: Vec<u8>,
     producers: BTreeMap<i64, Producer>,
@@ -171,15 +171,15 @@ struct Growing {
     has_gap: bool,
 }
 
-impl From<Index> for Growing {
-    fn from(index: Index) -> Growing {
+impl From<Index> for IndexBuilder {
+    fn from(index: Index) -> IndexBuilder {
         let producers = index.producers.iter().map(|producer| (producer.id, *producer)).collect();
-        Growing { tail: index.tail.to_vec(), producers, next_offset: index.end_offset, has_gap: false, index }
+        IndexBuilder { tail: index.tail.to_vec(), producers, next_offset: index.end_offset, has_gap: false, index }
     }
 }
 
-impl Growing {
-    fn starting_at(offset: i64) -> Growing {
+impl IndexBuilder {
+    fn starting_at(offset: i64) -> IndexBuilder {
         Index { end_offset: offset, last_epoch: -1, ..Index::default() }.into()
     }
 
@@ -239,7 +239,7 @@ impl Growing {
     }
 
     fn into_index(self) -> Index {
-        let since_ms = self.index.max_timestamp.saturating_sub(PRODUCER_MS);
+        let since_ms = self.index.max_timestamp.saturating_sub(PRODUCER_EXPIRY_MS);
         let producers = self.producers.into_values().filter(|it| it.open_since.is_some() || it.last_timestamp >= since_ms).collect();
         Index { tail: self.tail.into(), producers, ..self.index }
     }
@@ -302,13 +302,13 @@ pub async fn back_up(
     if is_behind || (continues && end_offset == previous.end_offset) {
         return Ok(());
     }
-    let mut growing = if continues { Growing::from(previous.clone()) } else { Growing::starting_at(log_start_offset) };
+    let mut growing = if continues { IndexBuilder::from(previous.clone()) } else { IndexBuilder::starting_at(log_start_offset) };
     while growing.next_offset < end_offset && is_leader() {
         let log = Arc::clone(log);
         growing = blocking(move || growing.read(&log, end_offset).map(|()| growing)).await?;
         if continues && growing.has_gap {
             // The gap may have held a tombstone for a record that the backup still has.
-            (continues, growing) = (false, Growing::starting_at(log_start_offset));
+            (continues, growing) = (false, IndexBuilder::starting_at(log_start_offset));
         } else if growing.tail.len() >= if growing.next_offset < end_offset { PIECE_BYTES } else { TAIL_BYTES } {
             growing.store_tail(store, &folder, leader_epoch).await?;
         }

@@ -13,7 +13,7 @@ use ottla_wire::internal::SharedSort;
 use super::cluster::{Backup, Position};
 use super::format::stored;
 use super::logs::{Index, Producer};
-use super::store::{Result, Store, current, failed, side_by_side};
+use super::store::{Result, Store, current, failed, run_concurrently};
 use crate::{History, IndexType, ListedSegment, LogStarts, RemoteError, SegmentMetadata};
 
 /// The leader epoch bump of a restore. It exceeds any elections since the last backup.
@@ -24,7 +24,7 @@ const READERS_WAIT: &str = "readers wait there until they are moved past them";
 
 /// How much of the bucket is read to plan a restore.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Reading {
+pub enum ScanDepth {
     /// Each piece of a backup, and the manifest and the sizes of each segment.
     All,
     /// Only the last few manifests, unless they leave the end offset uncertain.
@@ -65,7 +65,7 @@ stored!(
 );
 
 /// A partition to restore, as described by the metadata.
-pub(super) struct Wanted {
+pub(super) struct PartitionSpec {
     pub(super) name: TopicPartition,
     pub(super) topic_id: Uuid,
     pub(super) leader_epoch: i32,
@@ -79,15 +79,15 @@ pub(super) fn is_tiered(topic: &str, configs: &[(String, String)]) -> bool {
         && configs.iter().any(|(name, value)| name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true"))
 }
 
-pub(super) async fn survey(store: &Store, backup: &Backup, wanted: Vec<Wanted>, reading: Reading) -> Result<Vec<RestoredPartition>> {
+pub(super) async fn survey(store: &Store, backup: &Backup, wanted: Vec<PartitionSpec>, reading: ScanDepth) -> Result<Vec<RestoredPartition>> {
     let mut parts = Vec::new();
     for wanted in &wanted {
         parts.push(current(move || survey_one(store, backup, wanted, reading)).boxed());
     }
-    side_by_side(if reading == Reading::All { 8 } else { 32 }, parts).await
+    run_concurrently(if reading == ScanDepth::All { 8 } else { 32 }, parts).await
 }
 
-async fn survey_one(store: &Store, backup: &Backup, wanted: &Wanted, reading: Reading) -> Result<RestoredPartition> {
+async fn survey_one(store: &Store, backup: &Backup, wanted: &PartitionSpec, reading: ScanDepth) -> Result<RestoredPartition> {
     let (topic_id, partition) = (wanted.topic_id, wanted.name.partition);
     let known = backup.positions.get(&(topic_id, partition)).copied();
     let (position_ms, position) = known.unwrap_or_default();
@@ -106,7 +106,7 @@ async fn survey_one(store: &Store, backup: &Backup, wanted: &Wanted, reading: Re
     } else if !restored.is_only_local
         && let Some(index) = Index::load(store, topic_id, partition, &mut restored.warnings).await?
     {
-        if reading == Reading::All {
+        if reading == ScanDepth::All {
             index.check(store, topic_id, partition).await?;
         }
         restored.take_index(index);
@@ -191,7 +191,7 @@ impl RestoredPartition {
         for segment in &history.segments {
             parts.push(flaw_of(store, segment).boxed());
         }
-        let flaws = side_by_side(16, parts).await?;
+        let flaws = run_concurrently(16, parts).await?;
         if flaws.iter().all(Option::is_none) {
             return Ok(());
         }
@@ -219,7 +219,7 @@ impl RestoredPartition {
         self.index = Some(index);
     }
 
-    async fn take_segments(&mut self, store: &Store, position: Position, reading: Reading) -> Result<()> {
+    async fn take_segments(&mut self, store: &Store, position: Position, reading: ScanDepth) -> Result<()> {
         let storage = &store.storage;
         let mut listed = storage.list_partition(&self.topic, self.topic_id, self.partition).await?;
         listed.retain(|segment| segment.is_whole);
@@ -234,10 +234,10 @@ impl RestoredPartition {
         );
         self.log_start_offset = self.log_start_offset.max(first.start_offset);
         let (last_few, mut history) = (last_few(&listed), None);
-        if reading == Reading::Least && last_few.len() < listed.len() {
+        if reading == ScanDepth::Least && last_few.len() < listed.len() {
             history = storage.histories(&last_few).await?.pop().filter(|history| is_undisputed(history, &listed, position));
         }
-        self.is_loss_exact &= reading == Reading::All;
+        self.is_loss_exact &= reading == ScanDepth::All;
         if history.is_none() {
             history = storage.histories(&listed).await?.pop();
             for hole in history.iter().flat_map(History::holes) {
@@ -252,7 +252,7 @@ impl RestoredPartition {
             self.log_start_offset = self.log_start_offset.max(starts.of(&[]));
             return Ok(());
         }
-        if reading == Reading::All {
+        if reading == ScanDepth::All {
             self.confirm(store, &history).await?;
         }
         let epochs = storage.index(last, IndexType::LeaderEpoch).await?;

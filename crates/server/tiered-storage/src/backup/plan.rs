@@ -29,11 +29,11 @@ use super::cluster::{
 use super::format::stored;
 use super::groups;
 use super::logs::Index;
-use super::partition::{self, Reading, RestoredPartition, Wanted};
+use super::partition::{self, ScanDepth, RestoredPartition, PartitionSpec};
 use super::retention::{self, Retention};
 use super::sources::{self, Connector};
-use super::store::{Result, Store, current, failed, last_number, side_by_side};
-use super::torn::{self, Torn};
+use super::store::{Result, Store, current, failed, last_number, run_concurrently};
+use super::torn::{self, PartialTxn};
 use super::unknown::{self, AddedTopic, UnknownTopic};
 use crate::marker;
 
@@ -60,7 +60,7 @@ pub struct Plan {
     pub partitions: Vec<RestoredPartition>,
     /// The groups, each with the partitions whose committed offset was adjusted.
     pub groups: Vec<(String, Vec<String>)>,
-    pub torn: Vec<Torn>,
+    pub torn: Vec<PartialTxn>,
     pub warnings: Vec<String>,
     pub(super) positions: Positions,
     /// Whether the old cluster's last backup is that of a clean stop of all its brokers.
@@ -85,7 +85,7 @@ pub struct Request {
     pub of_cluster: Option<String>,
     /// The new cluster's brokers, or `None` to keep those of the old cluster.
     pub brokers: Option<BTreeSet<i32>>,
-    pub reading: Reading,
+    pub reading: ScanDepth,
     /// Whether the topics with restored records get `retention.ms=-1`.
     pub keeps_expired: bool,
     /// Whether the user has given the properties with which the node will start.
@@ -114,11 +114,11 @@ pub(super) async fn has_run(store: &Store, cluster_id: &str) -> Result<bool> {
 }
 
 /// Returns the partitions of the topics that `is_wanted` accepts.
-pub(super) fn partitions_in(image: &MetadataImage, is_final: bool, is_wanted: fn(&str) -> bool) -> Vec<Wanted> {
+pub(super) fn partitions_in(image: &MetadataImage, is_final: bool, is_wanted: fn(&str) -> bool) -> Vec<PartitionSpec> {
     let mut wanted = Vec::new();
     for topic in image.topics.iter().filter(|topic| is_wanted(&topic.name)) {
         let is_tiered = partition::is_tiered(&topic.name, &topic_configs(image, &topic.name));
-        wanted.extend(topic.partitions.iter().map(|(&index, partition)| Wanted {
+        wanted.extend(topic.partitions.iter().map(|(&index, partition)| PartitionSpec {
             name: TopicPartition::new(topic.name.clone(), index),
             topic_id: topic.id,
             leader_epoch: partition.leader_epoch,
@@ -265,12 +265,12 @@ impl Plan {
     async fn save_logs(&self, store: &Store) -> Result<()> {
         let internal = self.partitions.iter().filter(|partition| topic_name::is_internal(&partition.topic));
         let parts = internal.filter_map(|it| Some(it.index.as_ref()?.save(store, it.topic_id, it.partition).boxed())).collect();
-        side_by_side(16, parts).await.map(drop)
+        run_concurrently(16, parts).await.map(drop)
     }
 
     /// Reads all that the nodes would read for a plan that an earlier run has stored.
     pub async fn check_backups(&self, store: &Store) -> Result<()> {
-        side_by_side(8, self.partitions.iter().map(|partition| partition.check(store).boxed()).collect()).await.map(drop)
+        run_concurrently(8, self.partitions.iter().map(|partition| partition.check(store).boxed()).collect()).await.map(drop)
     }
 
     /// Fails if applying the plan would roll back what this node has done since.
@@ -319,7 +319,7 @@ impl Plan {
             );
         }
         let has_gone_on = Backup::load(store, &self.old_cluster_id).await?.time_ms() != self.metadata.time_ms;
-        Ok(has_gone_on || side_by_side(32, parts).await?.contains(&false))
+        Ok(has_gone_on || run_concurrently(32, parts).await?.contains(&false))
     }
 
     async fn made_again(&self, store: &Store, now_ms: i64) -> Result<Plan> {
@@ -327,7 +327,7 @@ impl Plan {
             cluster_id: self.cluster_id.clone(),
             of_cluster: Some(self.old_cluster_id.clone()),
             brokers: Some(self.brokers.iter().copied().collect()),
-            reading: Reading::Least,
+            reading: ScanDepth::Least,
             keeps_expired: self.keeps_expired,
             has_properties: self.retention.as_ref().is_some_and(|it| it.has_properties),
             added_topics: self.added_topics.clone(),

@@ -17,7 +17,7 @@ const CORRECTIONS_IN_BATCH: usize = 100;
 
 /// The running cluster that may replace backups while a restore reads them.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Running {
+pub enum LiveCluster {
     /// The old cluster, which the restore copies.
     OldCluster,
     /// The new cluster, which gets a late broker. A newer backup is a prefix of the leader's log.
@@ -31,7 +31,7 @@ pub async fn create(
     dirs: Vec<Arc<LogDirs>>,
     partition: &mut RestoredPartition,
     time_ms: i64,
-    running: Option<Running>,
+    running: Option<LiveCluster>,
 ) -> Result<Vec<Arc<Log>>> {
     let filled = fill(store, dirs, partition, time_ms, running).await;
     filled.map_err(|error| failed(format!("cannot restore {}: {error}", partition.name())))
@@ -42,7 +42,7 @@ async fn fill(
     dirs: Vec<Arc<LogDirs>>,
     partition: &mut RestoredPartition,
     time_ms: i64,
-    running: Option<Running>,
+    running: Option<LiveCluster>,
 ) -> Result<Vec<Arc<Log>>> {
     let planned = partition.clone();
     let logs: Vec<Arc<Log>> = blocking(move || dirs.iter().map(|dirs| begin(dirs, &planned)).collect()).await?;
@@ -51,7 +51,7 @@ async fn fill(
         if !error.is_gone() || running.is_none() || replacements == MAX_REPLACEMENTS {
             return Err(error);
         }
-        if running == Some(Running::OldCluster) && partition.has_source_offsets {
+        if running == Some(LiveCluster::OldCluster) && partition.has_source_offsets {
             return Err(failed(format!("{error}; the cluster may have replaced it just now, so run the restore again")));
         }
         restored = restored.renewed(store).await?.ok_or(error)?;
@@ -59,7 +59,7 @@ async fn fill(
         let start = restored.log_start_offset;
         on_each(&logs, move |log| log.truncate_fully_and_start_at(start).map_err(failed)).await?;
     }
-    if running == Some(Running::NewCluster) && replacements > 0 {
+    if running == Some(LiveCluster::NewCluster) && replacements > 0 {
         // The leader's log has the markers and the corrections already.
         on_each(&logs, move |log| commit(log, &restored)).await?;
     } else {

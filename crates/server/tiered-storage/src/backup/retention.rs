@@ -155,7 +155,7 @@ pub(super) fn restore(
     has_properties: bool,
 ) -> Restored {
     let (old_brokers, protections) = (brokers_of(image), protections(backup, image, partitions));
-    let (mut required, mut records, mut notes) = (Configs::new(), Vec::new(), Notes::default());
+    let (mut required, mut records, mut notes) = (Configs::new(), Vec::new(), RetentionNotices::default());
     for setting in SETTINGS {
         let name = setting.name;
         let values: Vec<_> = old_brokers.iter().map(|&id| (id, old_value(setting, backup, image, id))).collect();
@@ -234,7 +234,7 @@ fn protections(backup: &Backup, image: &MetadataImage, partitions: &[RestoredPar
 
 /// What the user must know about the restored configs.
 #[derive(Default)]
-struct Notes {
+struct RetentionNotices {
     unknown_brokers: BTreeSet<i32>,
     /// Dynamic defaults that stand in for unknown values.
     protected: Configs,
@@ -246,14 +246,14 @@ struct Notes {
     raised: Vec<String>,
 }
 
-impl Notes {
+impl RetentionNotices {
     fn warnings(self) -> Vec<String> {
         let listed = |configs: &Configs| Vec::from_iter(configs.iter().map(|(name, value)| format!("{name}={value}"))).join(" ");
         let removal = |configs: &Configs| {
             let names = Vec::from_iter(configs.iter().map(|(name, _)| name.as_str())).join(",");
             format!("ottla configs --bootstrap-server HOST:PORT --alter --broker-defaults --delete-config {names}")
         };
-        let Notes { unknown_brokers, protected, restored, overrides, left_out, raised } = self;
+        let RetentionNotices { unknown_brokers, protected, restored, overrides, left_out, raised } = self;
         let mut warnings = Vec::new();
         if !unknown_brokers.is_empty() {
             let noun = if unknown_brokers.len() == 1 { "broker" } else { "brokers" };

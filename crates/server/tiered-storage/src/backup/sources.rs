@@ -14,13 +14,13 @@ use serde_json::Value;
 
 use super::format::stored;
 use super::partition::RestoredPartition;
-use super::store::{Result, Store, side_by_side};
+use super::store::{Result, Store, run_concurrently};
 use super::unknown::UnknownTopic;
 
 /// How far the clocks of workers and brokers may differ.
 const SKEW_MS: i64 = 5000;
 /// The prefix of the placeholder that replaces an unsafe source offset.
-const HELD: &str = "ottla restore has held this offset back, because records from before it may be lost: ";
+const PLACEHOLDER_PREFIX: &str = "ottla restore has held this offset back, because records from before it may be lost: ";
 
 /// A source connector whose offsets were ahead of its output, or may have been.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -57,8 +57,8 @@ fn has_only(partition: &Value, fields: &[&str]) -> bool {
 }
 
 /// Extracts the original offset from an earlier restore's placeholder.
-fn held_in(value: &[u8]) -> Option<String> {
-    serde_json::from_slice::<String>(value).ok()?.strip_prefix(HELD).map(str::to_owned)
+fn parse_placeholder(value: &[u8]) -> Option<String> {
+    serde_json::from_slice::<String>(value).ok()?.strip_prefix(PLACEHOLDER_PREFIX).map(str::to_owned)
 }
 
 /// What is known of the topics that the connectors write.
@@ -186,13 +186,13 @@ async fn correct(store: &Store, topic: &mut [RestoredPartition], outputs: &Outpu
         }
         // A correction has the time of the offset that it stands for, so that a second restore prefers
         // it to those in between.
-        let (last, restored, correction) = match (held_in(last), &versions.covered) {
+        let (last, restored, correction) = match (parse_placeholder(last), &versions.covered) {
             (Some(held), _) => (held, None, None),
             (None, Some((_, covered))) if covered == last => continue,
             (None, Some((time_ms, covered))) => {
-                (text(last), held_in(covered).is_none().then(|| text(covered)), Some(((*time_ms).max(0), covered.clone())))
+                (text(last), parse_placeholder(covered).is_none().then(|| text(covered)), Some(((*time_ms).max(0), covered.clone())))
             }
-            (None, None) => (text(last), None, Some((0, Bytes::from(Value::from(format!("{HELD}{}", text(last))).to_string())))),
+            (None, None) => (text(last), None, Some((0, Bytes::from(Value::from(format!("{PLACEHOLDER_PREFIX}{}", text(last))).to_string())))),
         };
         for (at, _) in places {
             topic[*at].corrections.extend(correction.clone().map(|(time_ms, value)| (time_ms, (key.clone(), value))));
@@ -224,7 +224,7 @@ async fn sample_key(store: &Store, topic: &[RestoredPartition]) -> Result<Bytes>
 /// Corrects the offsets of sources among `partitions`, which are sorted by topic.
 pub(super) async fn fit(store: &Store, partitions: &mut [RestoredPartition], unknown: &[UnknownTopic]) -> Result<Vec<Connector>> {
     let mut topics: Vec<&mut [RestoredPartition]> = partitions.chunk_by_mut(|a, b| a.topic_id == b.topic_id).collect();
-    let keys = side_by_side(16, topics.iter().map(|topic| sample_key(store, topic).boxed()).collect()).await?;
+    let keys = run_concurrently(16, topics.iter().map(|topic| sample_key(store, topic).boxed()).collect()).await?;
     let mut outputs = Outputs { lacks_a_name: unknown.iter().any(|topic| topic.name.is_none()), ..Outputs::default() };
     let mut of_offsets = Vec::new();
     for (topic, key) in topics.iter_mut().zip(&keys) {

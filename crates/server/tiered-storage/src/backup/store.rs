@@ -62,7 +62,7 @@ pub(super) async fn current<T, F: Future<Output = Result<T>>>(mut read: impl FnM
 }
 
 /// Runs up to `width` futures concurrently, and returns their results in order.
-pub(super) async fn side_by_side<T>(width: usize, parts: Vec<BoxFuture<'_, Result<T>>>) -> Result<Vec<T>> {
+pub(super) async fn run_concurrently<T>(width: usize, parts: Vec<BoxFuture<'_, Result<T>>>) -> Result<Vec<T>> {
     let (mut parts, mut running, mut results) = (parts.into_iter(), FuturesOrdered::new(), Vec::new());
     loop {
         let room = width - running.len();

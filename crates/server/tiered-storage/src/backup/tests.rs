@@ -42,7 +42,7 @@ proptest! {
 }
 
 #[test]
-fn a_later_format_is_not_taken_for_damage() {
+fn a_newer_format_is_not_reported_as_corruption() {
     let content = b"ottla-backup\x02\x00";
     let crc = crc32c::crc32c(content).to_be_bytes();
     assert_eq!(format::unframe("", &[&content[..], &crc[..]].concat().into()), Err(Unreadable::Version(2)));
@@ -97,7 +97,7 @@ fn at(offset: i64, epoch: i32) -> BatchBuilder {
 }
 
 #[tokio::test]
-async fn no_fault_of_any_request_costs_a_backup() {
+async fn a_failed_request_never_loses_a_backup() {
     for fault in [Fault::Fail(ErrorKind::Unavailable), Fault::LoseAnswer, Fault::CutShort, Fault::FlipBit(200), Fault::Ignore] {
         for faulty in 0..8 {
             let leader = Leader::on(&Memory::new());

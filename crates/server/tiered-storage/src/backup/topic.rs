@@ -13,9 +13,9 @@ use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 
 use super::cluster::{Backup, DeletedTopic};
 use super::format::{self, Stored, stored};
-use super::partition::{self, Reading, RestoredPartition, Wanted};
+use super::partition::{self, ScanDepth, RestoredPartition, PartitionSpec};
 use super::store::{Result, Store, current, failed};
-use super::torn::{self, Torn};
+use super::torn::{self, PartialTxn};
 use super::{groups, plan, unknown};
 
 /// The tagged field of AlterReplicaLogDirs that carries [`Prepare`] and [`Progress`].
@@ -27,7 +27,7 @@ const NOTICE_MS: i64 = 5 * 60_000;
 /// What the bucket has of a deleted topic.
 pub struct TopicPlan {
     pub partitions: Vec<RestoredPartition>,
-    pub torn: Vec<Torn>,
+    pub torn: Vec<PartialTxn>,
     /// By group and partition.
     pub offsets: BTreeMap<String, BTreeMap<TopicPartition, GroupOffset>>,
 }
@@ -50,28 +50,28 @@ pub async fn survey(
     backup: &Backup,
     topic: &DeletedTopic,
     indexes: &[i32],
-    reading: Reading,
+    reading: ScanDepth,
 ) -> Result<Vec<RestoredPartition>> {
     topic_name::validate(&topic.name).map_err(failed)?;
     let (topic_id, leader_epoch, is_tiered) = (topic.id, topic.leader_epoch, partition::is_tiered(&topic.name, &topic.configs));
     let wanted = indexes
         .iter()
-        .map(|&index| Wanted { name: TopicPartition::new(topic.name.clone(), index), topic_id, leader_epoch, is_tiered, is_final: false })
+        .map(|&index| PartitionSpec { name: TopicPartition::new(topic.name.clone(), index), topic_id, leader_epoch, is_tiered, is_final: false })
         .collect();
     partition::survey(store, backup, wanted, reading).await
 }
 
 impl TopicPlan {
-    pub async fn make(store: &Store, backup: &Backup, topic: &DeletedTopic, reading: Reading) -> Result<TopicPlan> {
+    pub async fn make(store: &Store, backup: &Backup, topic: &DeletedTopic, reading: ScanDepth) -> Result<TopicPlan> {
         current(|| TopicPlan::read(store, backup, topic, reading)).await
     }
 
-    async fn read(store: &Store, backup: &Backup, topic: &DeletedTopic, reading: Reading) -> Result<TopicPlan> {
+    async fn read(store: &Store, backup: &Backup, topic: &DeletedTopic, reading: ScanDepth) -> Result<TopicPlan> {
         let indexes = Vec::from_iter(0..partition_count(store, backup, topic).await?);
         let partitions = survey(store, backup, topic, &indexes, reading).await?;
         let internal =
             plan::partitions_in(&backup.metadata.image()?, false, |name| [CONSUMER_OFFSETS, topic_name::TRANSACTION_STATE].contains(&name));
-        let mut states = partition::survey(store, backup, internal, Reading::Least).await?;
+        let mut states = partition::survey(store, backup, internal, ScanDepth::Least).await?;
         let of_groups: Vec<_> = states.extract_if(.., |partition| partition.topic == CONSUMER_OFFSETS).collect();
         let mut plan = TopicPlan { torn: torn::find(store, &partitions, &states).await?, partitions, offsets: BTreeMap::new() };
         for entry in groups::read(store, &of_groups, topic.deleted_ms, topic.deleted_ms.saturating_sub(NOTICE_MS)).await?.iter().flatten() {

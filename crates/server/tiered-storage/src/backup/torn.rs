@@ -11,10 +11,10 @@ use super::format::stored;
 use super::groups::{message, split};
 use super::logs::{Index, Producer};
 use super::partition::RestoredPartition;
-use super::store::{Result, Store, side_by_side};
+use super::store::{Result, Store, run_concurrently};
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Torn {
+pub struct PartialTxn {
     pub producer_id: i64,
     pub transactional_id: Option<String>,
     /// The partitions that end inside a committed transaction, with its first offset there.
@@ -24,7 +24,7 @@ pub struct Torn {
     /// The partitions that end before the producer's last write to another one.
     pub behind: Vec<String>,
 }
-stored!(Torn: producer_id, transactional_id, cut, undecided, behind);
+stored!(PartialTxn: producer_id, transactional_id, cut, undecided, behind);
 
 /// By producer id: the transactional id, and the partitions that its transactions have had.
 type Coordinated = BTreeMap<i64, (String, BTreeSet<(String, i32)>)>;
@@ -47,9 +47,9 @@ async fn read(store: &Store, index: &Index) -> Result<Coordinated> {
 }
 
 /// `states` are the partitions of `__transaction_state`.
-pub(super) async fn find(store: &Store, partitions: &[RestoredPartition], states: &[RestoredPartition]) -> Result<Vec<Torn>> {
+pub(super) async fn find(store: &Store, partitions: &[RestoredPartition], states: &[RestoredPartition]) -> Result<Vec<PartialTxn>> {
     let parts = states.iter().filter_map(|state| state.index.as_ref()).map(|index| read(store, index).boxed()).collect();
-    let coordinated: Coordinated = side_by_side(16, parts).await?.into_iter().flatten().collect();
+    let coordinated: Coordinated = run_concurrently(16, parts).await?.into_iter().flatten().collect();
     let places: BTreeMap<_, usize> = partitions.iter().enumerate().map(|(at, it)| ((it.topic.as_str(), it.partition), at)).collect_map();
     let mut producers: BTreeMap<i64, BTreeMap<usize, Producer>> = BTreeMap::new();
     for (at, partition) in partitions.iter().enumerate() {
@@ -59,7 +59,7 @@ pub(super) async fn find(store: &Store, partitions: &[RestoredPartition], states
     }
     let mut all = Vec::new();
     for (producer_id, mut seen) in producers {
-        let mut torn = Torn { producer_id, ..Torn::default() };
+        let mut torn = PartialTxn { producer_id, ..PartialTxn::default() };
         if let Some((transactional_id, used)) = coordinated.get(&producer_id) {
             torn.transactional_id = Some(transactional_id.clone());
             for at in used.iter().filter_map(|(topic, index)| places.get(&(topic.as_str(), *index))) {

@@ -28,7 +28,7 @@ fn manifests_and_custom_metadata_are_written_as_the_plug_in_does() {
         assert_eq!(String::from_utf8(Manifest::parse(&theirs).unwrap().to_bytes()), String::from_utf8(theirs));
     }
     let custom = Bytes::from(golden("plain.custom"));
-    assert_eq!(layout::custom_place(&custom).unwrap(), (Some(String::new()), Some(PATH.to_owned())));
+    assert_eq!(layout::custom_location(&custom).unwrap(), (Some(String::new()), Some(PATH.to_owned())));
     assert_eq!(layout::custom_metadata([true; 3], 1530 + 38 + 709, "", PATH), Some(custom));
     assert_eq!(STANDARD.encode(chunks::pack_sizes(&[1113, 2275, 3378, 4608])), "KLUv/SAQgQAAAAAABAAABE8BCjsAAAAEzg==");
 }
@@ -50,12 +50,12 @@ fn no_flipped_bit_panics() {
 
 proptest! {
     #[test]
-    fn no_bytes_panic(bytes in vec(prop_oneof![Just(0_u8), 0_u8..5, any::<u8>()], 0..100)) {
+    fn arbitrary_bytes_do_not_panic(bytes in vec(prop_oneof![Just(0_u8), 0_u8..5, any::<u8>()], 0..100)) {
         examine(&bytes);
     }
 
     #[test]
-    fn sizes_of_any_width_come_back(sizes in vec(0_u32..1 << 26, 0..20), shift in 0_u32..26) {
+    fn chunk_sizes_of_any_width_round_trip(sizes in vec(0_u32..1 << 26, 0..20), shift in 0_u32..26) {
         let ends: Vec<u32> = (1..=sizes.len()).map(|n| sizes[..n].iter().map(|size| (size >> shift) + 1).sum::<u32>()).collect();
         prop_assert_eq!(chunks::unpack_sizes(&chunks::pack_sizes(&ends), ends.len(), u64::MAX), Some(ends));
     }

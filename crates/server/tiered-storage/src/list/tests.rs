@@ -113,8 +113,8 @@ fn a_deletion_that_a_deposed_leader_began_is_undone() {
     let (mut list, stored) = (SegmentList::default(), [segment(0, 0..10, FIRST_EPOCH), segment(1, 10..20, FIRST_EPOCH)]);
     stored.iter().for_each(|segment| write(&mut list, segment, DELETING));
     let needy = view(&list, FIRST_EPOCH, 20..25);
-    assert!(garbage(needy).is_empty() && needy.mending(&stored[..1]).is_empty());
-    needy.mending(&stored).iter().for_each(|event| list.apply(event));
+    assert!(garbage(needy).is_empty() && needy.repair_events(&stored[..1]).is_empty());
+    needy.repair_events(&stored).iter().for_each(|event| list.apply(event));
     assert!(view(&list, FIRST_EPOCH, 20..25).holes().is_empty());
 }
 
@@ -136,7 +136,7 @@ fn late_records_do_not_bring_a_segment_back() {
 proptest! {
     /// Two histories diverge at `fork`, and both have segments with arbitrary boundaries.
     #[test]
-    fn decisions_agree_with_a_look_at_each_offset(
+    fn decisions_match_a_per_offset_model(
         uploads in prop::collection::vec((0..50_i64, 1..12_i64, any::<bool>(), 1..4_usize), 0..40),
         fork in 6..50_i64, start in 0..5_i64, local_start in 5..60_i64, limit in 0..70_i64,
     ) {

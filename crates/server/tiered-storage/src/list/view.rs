@@ -169,7 +169,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns the events that register the stored segments which fill a hole.
-    pub fn mending(self, stored: &[SegmentMetadata]) -> Vec<Event> {
+    pub fn repair_events(self, stored: &[SegmentMetadata]) -> Vec<Event> {
         let (holes, mut events) = (self.holes(), Vec::new());
         for segment in stored.iter().filter(|it| Entry::new(it, CopyFinished).is_some_and(|entry| self.fills(&entry, &holes))) {
             let states: &[SegmentState] = match self.list.state(segment.id) {
@@ -179,9 +179,9 @@ impl<'a> View<'a> {
             };
             events.extend(states.iter().map(|&state| Event::new(segment, state)));
         }
-        let mut mended = self.list.clone();
-        events.iter().for_each(|event| mended.apply(event));
-        if !(View { list: &mended, ..self }).holes().is_empty() {
+        let mut repaired = self.list.clone();
+        events.iter().for_each(|event| repaired.apply(event));
+        if !(View { list: &repaired, ..self }).holes().is_empty() {
             // A deletion is too far along to undo, and its remains would hide the log start.
             events.retain(|event| self.list.state(event.segment.id) != Some(DeleteStarted));
         }

@@ -21,7 +21,7 @@ use crate::segment::{IndexType, SegmentMetadata};
 const USUAL_MANIFEST_SIZE: u64 = 256 << 10;
 
 /// What a reader needs to find and decode the parts of a segment.
-pub(super) struct Opened {
+pub(super) struct OpenSegment {
     /// A segment of `LocalTieredStorage` gets a manifest that only has its size.
     pub(super) manifest: Manifest,
     pub(super) log_key: String,
@@ -31,7 +31,7 @@ pub(super) struct Opened {
     pub(super) read_ends: Mutex<VecDeque<(i64, u64)>>,
 }
 
-impl Opened {
+impl OpenSegment {
     /// Returns the memory that the download of a block needs.
     pub(super) fn block_cost(&self, block: u64) -> u64 {
         let index = &self.manifest.chunks;
@@ -103,7 +103,7 @@ impl RemoteStorage {
     }
 
     /// Refuses a part that a damaged manifest could use to exhaust the memory.
-    pub(super) fn require_room(&self, key: &str, size: u64) -> Result<(), RemoteError> {
+    pub(super) fn check_part_size(&self, key: &str, size: u64) -> Result<(), RemoteError> {
         if size <= self.0.config.budget.max(MAX_CHUNK_SIZE) {
             return Ok(());
         }
@@ -139,9 +139,9 @@ impl RemoteStorage {
         Ok(manifest)
     }
 
-    pub(super) async fn open(&self, segment: &SegmentMetadata) -> Result<Arc<Opened>, RemoteError> {
+    pub(super) async fn open(&self, segment: &SegmentMetadata) -> Result<Arc<OpenSegment>, RemoteError> {
         let (storage, owned) = (self.clone(), segment.clone());
-        let download: Download<Opened> = Box::pin(async move {
+        let download: Download<OpenSegment> = Box::pin(async move {
             let opened = storage.open_uncached(&owned).await?;
             let weight = opened.manifest.weight();
             Ok((opened, weight))
@@ -149,7 +149,7 @@ impl RemoteStorage {
         self.0.cache.get((segment.id, Kind::Manifest, 0), USUAL_MANIFEST_SIZE, download).await
     }
 
-    pub(super) async fn open_uncached(&self, segment: &SegmentMetadata) -> Result<Opened, RemoteError> {
+    pub(super) async fn open_uncached(&self, segment: &SegmentMetadata) -> Result<OpenSegment, RemoteError> {
         let (mut manifest, log_key, mut key) = (self.manifest_of(segment).await?, self.key(segment, LOG)?, None);
         if let Some(encryption) = manifest.encryption.clone() {
             let (keys, name) = (self.0.config.keys.clone(), self.name(&log_key));
@@ -157,11 +157,11 @@ impl RemoteStorage {
         } else if manifest.additions.is_none() && !manifest.chunks.is_compressed() {
             manifest.chunks = ChunkIndex::plain(manifest.chunks.file_size);
         }
-        self.require_room(&log_key, manifest.chunks.chunk_size.min(manifest.chunks.file_size))?;
-        Ok(Opened { manifest, log_key, key, read_ends: Mutex::default() })
+        self.check_part_size(&log_key, manifest.chunks.chunk_size.min(manifest.chunks.file_size))?;
+        Ok(OpenSegment { manifest, log_key, key, read_ends: Mutex::default() })
     }
 
-    pub(super) fn download_block(&self, opened: &Arc<Opened>, block: u64) -> Download<Bytes> {
+    pub(super) fn download_block(&self, opened: &Arc<OpenSegment>, block: u64) -> Download<Bytes> {
         let (storage, opened) = (self.clone(), Arc::clone(opened));
         Box::pin(async move {
             let (key, range) = (opened.log_key.clone(), opened.manifest.chunks.stored(opened.manifest.chunks.chunks_of(block)));
@@ -183,7 +183,7 @@ impl RemoteStorage {
     pub(super) async fn download_index(
         &self,
         segment: &SegmentMetadata,
-        opened: &Arc<Opened>,
+        opened: &Arc<OpenSegment>,
         index: IndexType,
     ) -> Result<Bytes, RemoteError> {
         let key = self.index_key(segment, index)?;
@@ -200,13 +200,13 @@ impl RemoteStorage {
         self.decode(check).await?.map_err(|reason| self.damaged(&key, reason))
     }
 
-    async fn stored_index(&self, key: &str, opened: &Opened, index: IndexType) -> Result<Bytes, RemoteError> {
+    async fn stored_index(&self, key: &str, opened: &OpenSegment, index: IndexType) -> Result<Bytes, RemoteError> {
         let range = opened.manifest.index_range(index as usize);
         match self.0.layout {
             Layout::LocalTieredStorage => self.get(key, self.0.config.budget.max(MAX_CHUNK_SIZE)).await,
             Layout::Aiven if range.is_empty() => Ok(Bytes::new()),
             Layout::Aiven => {
-                self.require_room(key, chunks::len(range.clone()))?;
+                self.check_part_size(key, chunks::len(range.clone()))?;
                 self.0.bucket.get_range(key, range).await.map_err(|error| self.failed(key, &error))
             }
         }

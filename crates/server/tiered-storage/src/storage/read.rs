@@ -8,8 +8,8 @@ use ottla_object_storage::Buffer;
 use ottla_wire::protocol::batch::{self, BATCH_OVERHEAD, BatchError, BatchHeader, DecompressionLimits};
 
 use super::RemoteStorage;
-use super::download::Opened;
-use crate::batches::{Scan, Walk};
+use super::download::OpenSegment;
+use crate::batches::{Scan, BatchCursor};
 use crate::cache::{Download, Kind};
 use crate::error::RemoteError;
 use crate::indexes;
@@ -75,7 +75,7 @@ impl RemoteStorage {
     }
 
     /// Evicts a segment without ottla's CRCs after corruption, as any cached part may be at fault.
-    fn distrust<T>(&self, opened: &Opened, result: Result<T, RemoteError>) -> Result<T, RemoteError> {
+    fn distrust<T>(&self, opened: &OpenSegment, result: Result<T, RemoteError>) -> Result<T, RemoteError> {
         if opened.manifest.additions.is_none() && matches!(result, Err(RemoteError::Damaged { .. } | RemoteError::Config(_))) {
             self.0.cache.forget(opened.manifest.segment.id);
         }
@@ -96,7 +96,7 @@ impl RemoteStorage {
         });
     }
 
-    fn read_ahead(&self, opened: &Arc<Opened>, positions: Range<u64>) {
+    fn read_ahead(&self, opened: &Arc<OpenSegment>, positions: Range<u64>) {
         for block in opened.manifest.chunks.blocks(positions) {
             let key = (opened.manifest.segment.id, Kind::Block, block);
             self.0.cache.prefetch(key, opened.block_cost(block), || self.download_block(opened, block));
@@ -183,7 +183,7 @@ impl RemoteStorage {
 }
 
 /// Records a read's end. Returns the sequential byte count if it continued another read.
-fn note_read(opened: &Opened, offset: i64, next_offset: i64, bytes: u64) -> Option<u64> {
+fn note_read(opened: &OpenSegment, offset: i64, next_offset: i64, bytes: u64) -> Option<u64> {
     let mut ends = opened.read_ends.lock();
     let earlier = ends.iter().position(|(end, _)| *end == offset).and_then(|at| ends.remove(at));
     let in_a_row = earlier.map(|(_, before)| before + bytes);
@@ -212,7 +212,7 @@ fn first_at(records: &[u8], timestamp_ms: i64, from_offset: i64) -> Result<Optio
 struct Reader<'a> {
     storage: &'a RemoteStorage,
     segment: &'a SegmentMetadata,
-    opened: Arc<Opened>,
+    opened: Arc<OpenSegment>,
     /// The block that was used last, with its number.
     block: Option<(u64, Arc<Bytes>)>,
     skips_cache: bool,
@@ -247,7 +247,7 @@ impl Reader<'_> {
     }
 
     /// Finds the first batch that ends at or after `offset`, and asks for `max_bytes` from there on.
-    async fn seek(&mut self, offset: i64, max_bytes: usize) -> Result<Option<(Walk, BatchHeader)>, RemoteError> {
+    async fn seek(&mut self, offset: i64, max_bytes: usize) -> Result<Option<(BatchCursor, BatchHeader)>, RemoteError> {
         let (storage, segment) = (self.storage, self.segment);
         if offset > segment.end_offset {
             return Ok(None);
@@ -255,11 +255,11 @@ impl Reader<'_> {
         // The search begins at an earlier batch, which shows if the wanted one's offset is too low.
         let index = if offset > segment.start_offset { storage.index(segment, IndexType::Offset).await? } else { Bytes::new() };
         let entry = indexes::position_before(&index, segment.start_offset, offset);
-        let mut walk = Walk::new(segment, entry.map_or(0, |entry| entry.position as u64));
+        let mut walk = BatchCursor::new(segment, entry.map_or(0, |entry| entry.position as u64));
         // The batch begins at the next entry at the latest, so all blocks can come at the same time.
         let latest = indexes::position_from(&index, segment.start_offset, offset).map_or(0, |entry| entry.position as u64);
         let latest = latest.clamp(walk.position, walk.position + self.opened.manifest.chunks.block_size());
-        self.ask_for_later_blocks(walk.position..latest + (max_bytes + BATCH_OVERHEAD) as u64);
+        self.prefetch_later_blocks(walk.position..latest + (max_bytes + BATCH_OVERHEAD) as u64);
         drop(index);
         if let Some(entry) = entry
             && (walk.is_at_end() || self.header(walk).await?.base_offset > entry.offset)
@@ -286,24 +286,24 @@ impl Reader<'_> {
     }
 
     /// Starts the downloads for these positions, except the first one, for which the caller waits.
-    fn ask_for_later_blocks(&self, positions: Range<u64>) {
+    fn prefetch_later_blocks(&self, positions: Range<u64>) {
         let second_block = (positions.start + 1).next_multiple_of(self.opened.manifest.chunks.block_size());
         if !self.skips_cache {
             self.storage.read_ahead(&self.opened, second_block..positions.end);
         }
     }
 
-    async fn header(&mut self, walk: Walk) -> Result<BatchHeader, RemoteError> {
+    async fn header(&mut self, walk: BatchCursor) -> Result<BatchHeader, RemoteError> {
         let bytes = self.copy(walk.position..walk.position + BATCH_OVERHEAD as u64).await?;
         walk.header(&bytes).map_err(|flaw| self.storage.damaged(&self.opened.log_key, flaw))
     }
 
     /// Returns verified batches and the position after them.
-    async fn batches(&mut self, start: Walk, max_bytes: usize, upper_offset: i64) -> Result<(Bytes, Walk), RemoteError> {
+    async fn batches(&mut self, start: BatchCursor, max_bytes: usize, upper_offset: i64) -> Result<(Bytes, BatchCursor), RemoteError> {
         let storage = self.storage;
         let _turn = if max_bytes > MAX_READ_SIZE { Some(storage.0.large_batch.lock().await) } else { None };
         let positions = start.position..start.position + (max_bytes + BATCH_OVERHEAD) as u64;
-        self.ask_for_later_blocks(positions.clone());
+        self.prefetch_later_blocks(positions.clone());
         let mut bytes = self.copy(positions).await?;
         self.block = None;
         let check = move || {

@@ -14,7 +14,7 @@ use ottla_wire::protocol::compression::Compression;
 use tokio::time::Instant;
 
 use super::{RemoteStorage, blocking};
-use crate::batches::{Flaw, Scan};
+use crate::batches::{InvalidBatch, Scan};
 use crate::chunks::{self, ChunkIndex, MAX_CHUNKS, Stored};
 use crate::config::Config;
 use crate::encryption::{self, DataKey};
@@ -36,7 +36,7 @@ impl RemoteStorage {
         let encoder = self.upload_log(&self.key(segment, LOG)?, encoder).await?;
         let (manifest, files) = blocking(move || encoder.finish()).await??;
         for index in IndexType::ALL {
-            self.require_room(&self.index_key(segment, index)?, files[index as usize].len() as u64)?;
+            self.check_part_size(&self.index_key(segment, index)?, files[index as usize].len() as u64)?;
         }
         if self.0.layout == Layout::LocalTieredStorage {
             use IndexType::{LeaderEpoch, Offset, ProducerSnapshot, Timestamp, Transaction};
@@ -113,7 +113,7 @@ impl Encoder {
         // These two can be made again from the batches. The others cannot.
         data.offset_index = indexes::checked(IndexType::Offset, data.offset_index.clone()).unwrap_or_default();
         data.time_index = indexes::checked(IndexType::Timestamp, data.time_index.clone()).unwrap_or_default();
-        let damaged = |reason: String| local_damage(&data, Flaw { position: 0, reason });
+        let damaged = |reason: String| local_damage(&data, InvalidBatch { position: 0, reason });
         indexes::checked(IndexType::ProducerSnapshot, data.producer_snapshot.clone()).map_err(damaged)?;
         indexes::leader_epochs(&data.leader_epochs).map_err(damaged)?;
         let txn_index = indexes::aborted_txns(data.txn_index.as_deref().unwrap_or_default()).map_err(damaged)?;
@@ -204,7 +204,7 @@ fn read(data: &SegmentData, position: u64, len: usize, mut bytes: Buffer) -> Res
     bytes.resize(len, 0);
     match fs::read_at(&data.log.file, &data.log_path, &mut bytes, data.log.position + position) {
         Ok(read) if read == len => Ok(bytes),
-        Ok(read) => Err(local_damage(data, Flaw { position: position + read as u64, reason: "the file ends too early".to_owned() })),
+        Ok(read) => Err(local_damage(data, InvalidBatch { position: position + read as u64, reason: "the file ends too early".to_owned() })),
         Err(error) => Err(RemoteError::LocalRead(error.to_string())),
     }
 }
@@ -214,6 +214,6 @@ fn begins_compressed(data: &SegmentData) -> Result<bool, RemoteError> {
     Ok(BatchHeader::parse(&head).is_ok_and(|header| header.compression() != Ok(Compression::None)))
 }
 
-fn local_damage(data: &SegmentData, flaw: Flaw) -> RemoteError {
+fn local_damage(data: &SegmentData, flaw: InvalidBatch) -> RemoteError {
     RemoteError::LocalDamage { path: data.log_path.clone(), position: flaw.position, reason: flaw.reason }
 }

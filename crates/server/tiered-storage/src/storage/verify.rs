@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::RemoteStorage;
-use super::download::Opened;
+use super::download::OpenSegment;
 use crate::batches::Scan;
 use crate::error::RemoteError;
 use crate::indexes;
@@ -53,7 +53,7 @@ impl RemoteStorage {
     }
 
     /// Feeds all bytes of the segment to `scan`.
-    pub(super) async fn scan(&self, opened: &Arc<Opened>, mut scan: Scan) -> Result<Scan, RemoteError> {
+    pub(super) async fn scan(&self, opened: &Arc<OpenSegment>, mut scan: Scan) -> Result<Scan, RemoteError> {
         for block in opened.manifest.chunks.blocks(0..u64::MAX) {
             let (bytes, _) = self.download_block(opened, block).await?;
             scan = self.decode(move || scan.feed(&bytes).map(|()| scan)).await?.map_err(|flaw| self.damaged(&opened.log_key, flaw))?;

@@ -7,7 +7,7 @@ use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use ottla_replication::tier::is_tiered;
 use ottla_tiered_storage::backup::{Store, logs};
 use ottla_tiered_storage::list::SegmentList;
-use ottla_tiered_storage::marker::{self, Found, Notes};
+use ottla_tiered_storage::marker::{self, MarkerState, OwnerLog};
 use ottla_tiered_storage::records::OWNER_TOPIC;
 use ottla_tiered_storage::{LogStarts, RemoteError};
 use ottla_wire::common::topic_name;
@@ -15,7 +15,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
 
 use super::Tiering;
-use crate::own_topics::{Cursor, Fetched};
+use crate::internal_topics::{Cursor, Fetched};
 use crate::text;
 
 pub(super) const TAKEOVER: &str = "remote.log.storage.takeover";
@@ -30,7 +30,7 @@ impl Tiering {
 
     /// Fails if another cluster, such as this clone's original or a restored successor, has written
     /// past this one in any partition. Otherwise reverts that cluster's log start offsets.
-    pub(super) async fn prepare_takeover(&self, notes: &Notes, found: &Found) -> Result<(), String> {
+    pub(super) async fn prepare_takeover(&self, notes: &OwnerLog, found: &MarkerState) -> Result<(), String> {
         let image = self.replicas.image();
         // If the ownership records were lost, nothing indicates another cluster, and leaders that
         // lost their logs with them serve no requests until the takeover is done.
@@ -94,7 +94,7 @@ impl Tiering {
     }
 
     /// Overwrites another cluster's log starts, which would delete records after the takeover.
-    async fn store_own_log_starts(&self, image: &MetadataImage, found: &Found) -> Result<(), String> {
+    async fn store_own_log_starts(&self, image: &MetadataImage, found: &MarkerState) -> Result<(), String> {
         let storage = self.storage();
         for (topic_id, partition) in LogStarts::partitions(storage).await.map_err(text)? {
             let Some((topic, _)) = partition_in(image, topic_id, partition) else { continue };

@@ -7,7 +7,7 @@ use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{AbortedTxn, RemoteError, SegmentData, SegmentMetadata};
 use ottla_wire::common::file_slice::FileSlice;
 
-use super::{Round, SEARCHES};
+use super::{Round, MAX_SEARCHES};
 use crate::{new_id, text};
 
 const CUSTOM_METADATA_MAX_BYTES: &str = "remote.log.metadata.custom.metadata.max.bytes";
@@ -19,7 +19,7 @@ impl Round<'_> {
         self.list_local_segments().await?;
         let Some((base_offset, size_bytes)) = self.next_upload() else { return Ok(()) };
         let (tiering, topic) = (self.tiering, &self.replica.partition.topic_partition().topic);
-        let _turn = tiering.limits.uploads.turn(tiering.setting("remote.log.manager.copier.thread.pool.size")).await;
+        let _turn = tiering.limits.uploads.permit(tiering.setting("remote.log.manager.copier.thread.pool.size")).await;
         if let Err(throttle_ms) = tiering.limits.admit_upload(&tiering.config.current(), size_bytes, self.now_ms()) {
             let pause_ms = throttle_ms.min(tiering.interval().as_millis() as u64);
             tiering.tier.count(topic, |counters| counters.copy_throttle_ms += pause_ms);
@@ -146,7 +146,7 @@ impl Round<'_> {
         }
         let (tiering, log) = (self.tiering, Arc::clone(&self.log));
         let Some(due) = tiering.limits.on_disk(move || Ok(log.unconfirmed_due())).await? else { return Ok(()) };
-        let _turn = tiering.limits.searches.turn(SEARCHES).await;
+        let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
         tiering.check_store(false).await?;
         self.catch_up().await?;
         let offsets = self.history.local_log_start_offset..due.min(self.highest_remote_offset) + 1;

@@ -5,19 +5,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_replication::partition::Inheritance;
+use ottla_replication::partition::RemoteLogState;
 use ottla_tiered_storage::list::View;
 use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{LogStarts, SegmentMetadata};
 use tokio::time::timeout;
 
-use super::{Round, SEARCHES, Step};
+use super::{Round, MAX_SEARCHES, Step};
 use crate::lists::not_ready;
 use crate::status::QUIET_FAILURES;
 use crate::{key_of, text, view};
 
 /// The timeout for loading the segment list, after which a failure is reported.
-const LIST_PATIENCE: Duration = Duration::from_secs(10);
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn advice(error: impl std::fmt::Display) -> String {
     format!("{error}; repair the store, or give its records up by switching the topic's tiering off")
@@ -30,32 +30,32 @@ impl Round<'_> {
         let (tiering, partition) = (self.tiering, Arc::clone(&self.replica.partition));
         let seems_short =
             if partition.seems_short() { self.read_list().await.map(|()| true)? } else { self.check_end(leader_epoch).await? };
-        let unchanged = Inheritance { log_start_offset: self.history.log_start_offset, end: None };
-        let inheritance = if !seems_short {
+        let unchanged = RemoteLogState { log_start_offset: self.history.log_start_offset, end: None };
+        let remote_log_state = if !seems_short {
             unchanged
         } else if self.log.has_lost_end() || self.view(|view| view.inheritance(leader_epoch, &[]).is_some())? {
             // The list may have lost records too, and nothing in it would show that.
             let (unlisted, starts) = self.search_store().await?;
-            self.inheritance(leader_epoch, &unlisted, &starts).await?
+            self.remote_log_state(leader_epoch, &unlisted, &starts).await?
         } else if self.history.log_end_offset == 0
             && tiering.replicas.log_dirs().previous_broker_epoch() < 0
             && let Ok((unlisted, starts)) = self.search_store().await
         {
             // An existing log is trusted even if empty, so a store outage does not block it. This
             // only catches a crash between creating a log and writing its marker file.
-            self.inheritance(leader_epoch, &unlisted, &starts).await?
+            self.remote_log_state(leader_epoch, &unlisted, &starts).await?
         } else {
             unchanged
         };
-        tiering.limits.on_disk(move || partition.lead_after(leader_epoch, inheritance).map_err(|code| text(code.message()))).await?;
+        tiering.limits.on_disk(move || partition.lead_after(leader_epoch, remote_log_state).map_err(|code| text(code.message()))).await?;
         self.again_in(0);
         Ok(())
     }
 
     async fn read_list(&mut self) -> Result<(), String> {
         let tiering = self.tiering;
-        timeout(LIST_PATIENCE, tiering.tier.lists.ready(key_of(&self.replica.partition))).await.map_err(|_| not_ready())?;
-        let _turn = tiering.limits.elections.turn(SEARCHES).await;
+        timeout(LIST_TIMEOUT, tiering.tier.lists.ready(key_of(&self.replica.partition))).await.map_err(|_| not_ready())?;
+        let _turn = tiering.limits.elections.permit(MAX_SEARCHES).await;
         self.catch_up().await
     }
 
@@ -65,18 +65,18 @@ impl Round<'_> {
         // A snapshot was either taken while the broker ran, or lacks the epoch of its next run. Between two
         // runs lies one epoch without a leader.
         let has_missed_a_run = self.log.latest_epoch().is_none_or(|latest| latest < leader_epoch - 2);
-        self.memory.may_be_set_back |= has_missed_a_run || self.tiering.replicas.log_dirs().previous_broker_epoch() < 0;
+        self.memory.may_be_rolled_back |= has_missed_a_run || self.tiering.replicas.log_dirs().previous_broker_epoch() < 0;
         let now_ms = self.now_ms();
         let since_ms = *self.memory.awaits_list_since_ms.get_or_insert(now_ms);
         if let Err(cause) = self.read_list().await {
-            if !self.is_due(since_ms + LIST_PATIENCE.as_millis() as u64) {
+            if !self.is_due(since_ms + LIST_TIMEOUT.as_millis() as u64) {
                 return Err(cause);
             }
             let name = self.replica.partition.topic_partition();
             let effect = format!("{name}: its only replica leads without comparing its end with the uploads");
             self.tiering
                 .warnings
-                .tell(&effect, &format!("{cause}; that is harmless unless its disk is from a snapshot, and then stop it at once"));
+                .warn_limited(&effect, &format!("{cause}; that is harmless unless its disk is from a snapshot, and then stop it at once"));
             return Ok(false);
         }
         let end = self.history.log_end_offset;
@@ -95,7 +95,7 @@ impl Round<'_> {
     async fn search_store(&self) -> Result<(Vec<SegmentMetadata>, LogStarts), String> {
         let tiering = self.tiering;
         let listings = async {
-            let _turn = tiering.limits.searches.turn(SEARCHES).await;
+            let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
             tiering.create_store_if_unused().await.map_err(advice)?;
             let listed = self.list_store().await.map_err(advice)?;
             // The wrong bucket would look like an empty one. That error has its own advice.
@@ -104,18 +104,18 @@ impl Round<'_> {
         };
         // The timeout grows with each failure, so that very large partitions eventually succeed.
         let failures = self.memory.failures.get(&Step::Inherit).map_or(0, |failure| failure.count);
-        let patience = LIST_PATIENCE * (1 << failures.saturating_sub(QUIET_FAILURES).min(6));
-        let (mut listed, starts) = timeout(patience, listings).await.map_err(|_| advice("the store does not answer"))??;
+        let max_wait = LIST_TIMEOUT * (1 << failures.saturating_sub(QUIET_FAILURES).min(6));
+        let (mut listed, starts) = timeout(max_wait, listings).await.map_err(|_| advice("the store does not answer"))??;
         self.view(|view| listed.retain(|it| it.is_whole && matches!(view.list.state(it.id), None | Some(SegmentState::CopyStarted))))?;
         if listed.is_empty() {
             return Ok((Vec::new(), starts));
         }
-        let _turn = tiering.limits.searches.turn(SEARCHES).await;
+        let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
         let (unlisted, unreadable) = self.read_manifests(&listed).await;
         unreadable.map_or(Ok((unlisted, starts)), |error| Err(advice(error)))
     }
 
-    async fn inheritance(&self, leader_epoch: i32, unlisted: &[SegmentMetadata], starts: &LogStarts) -> Result<Inheritance, String> {
+    async fn remote_log_state(&self, leader_epoch: i32, unlisted: &[SegmentMetadata], starts: &LogStarts) -> Result<RemoteLogState, String> {
         let (tiering, history, name) = (self.tiering, &self.history, self.replica.partition.topic_partition());
         if let Some(later) = unlisted.iter().find(|it| it.leader_epochs.last().is_some_and(|&(epoch, _)| epoch >= leader_epoch)) {
             return Err(format!(
@@ -126,7 +126,7 @@ impl Round<'_> {
         let list = self.view(|view| view.list.with_stored(unlisted))?;
         let (view, has_records) = (view(&list, history), history.log_start_offset < history.log_end_offset);
         if let Some((first, segment)) = view.inheritance(leader_epoch, &[]).filter(|(_, last)| !starts.have_replaced(last)) {
-            let _turn = tiering.limits.searches.turn(SEARCHES).await;
+            let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
             let end = tiering.tier.download_end(&segment).await.map_err(advice)?;
             let epochs = end.epochs().map_err(advice)?;
             // A list that lacks old segments must not raise the start of a log that knows it.
@@ -139,7 +139,7 @@ impl Round<'_> {
                     segment.end_offset
                 );
                 let markers = self.markers_after(&segment, leader_epoch).await.map_err(advice)?;
-                return Ok(Inheritance { log_start_offset: start, end: Some((end, markers)) });
+                return Ok(RemoteLogState { log_start_offset: start, end: Some((end, markers)) });
             }
             if start >= end.next_offset.max(history.log_end_offset) {
                 return Ok(self.without_records(start));
@@ -150,7 +150,7 @@ impl Round<'_> {
         Ok(self.without_records(starts.of(&history.epochs).max(deleted_below)))
     }
 
-    fn without_records(&self, log_start_offset: i64) -> Inheritance {
+    fn without_records(&self, log_start_offset: i64) -> RemoteLogState {
         if log_start_offset > self.history.log_end_offset {
             tracing::warn!(
                 "{}: this replica was elected without its last records, and those before offset {log_start_offset} were deleted, so it \
@@ -158,7 +158,7 @@ impl Round<'_> {
                 self.replica.partition.topic_partition()
             );
         }
-        Inheritance { log_start_offset, end: None }
+        RemoteLogState { log_start_offset, end: None }
     }
 
     /// Returns markers for the transactions that are open at the end of a segment. Their coordinators have

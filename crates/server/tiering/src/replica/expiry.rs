@@ -11,8 +11,8 @@ use ottla_tiered_storage::records::SegmentState;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
 
-use super::{Round, SEARCHES, Step};
-use crate::{AT_ONCE, text};
+use super::{Round, MAX_SEARCHES, Step};
+use crate::{SEGMENT_BATCH, text};
 
 impl Round<'_> {
     pub(super) async fn expire(&mut self) -> Result<(), String> {
@@ -77,7 +77,7 @@ impl Round<'_> {
             }
         }
         let mut segments: Vec<SegmentMetadata> =
-            self.view(|view| ids.iter().take(AT_ONCE).filter_map(|id| view.list.segment(*id)).collect())?;
+            self.view(|view| ids.iter().take(SEGMENT_BATCH).filter_map(|id| view.list.segment(*id)).collect())?;
         segments.shared_sort_by_key(|segment| (segment.end_offset, segment.id));
         segments.dedup_by_key(|segment| segment.id);
         if segments.is_empty() {
@@ -130,13 +130,13 @@ impl Round<'_> {
                 self.again_in(self.tiering.interval().as_millis() as u64);
                 continue;
             }
-            let since = self.memory.needless_since_ms.get(&segment.id).copied().unwrap_or(now_ms);
+            let since = self.memory.obsolete_since_ms.get(&segment.id).copied().unwrap_or(now_ms);
             since_ms.insert(segment.id, since);
             if segment.state == SegmentState::DeleteStarted || self.is_due(since.saturating_add(delay_ms)) {
                 due.push(segment.id);
             }
         }
-        self.memory.needless_since_ms = since_ms;
+        self.memory.obsolete_since_ms = since_ms;
         Ok(due)
     }
 
@@ -178,7 +178,7 @@ impl Round<'_> {
         if !self.is_due(since_ms.saturating_add(tiering.setting("remote.log.sweep.interval.ms"))) {
             return Ok(());
         }
-        let _turn = tiering.limits.searches.turn(SEARCHES).await;
+        let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
         // An upload is in the list before it is in the store, so the store is listed first.
         let mut unlisted = self.list_store().await?;
         self.catch_up().await?;

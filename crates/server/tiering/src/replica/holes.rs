@@ -5,28 +5,28 @@
 
 use std::sync::Arc;
 
-use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{ListedSegment, RemoteError, SegmentMetadata};
 
-use super::{Round, SEARCHES};
-use crate::{AT_ONCE, text};
+use super::{Round, MAX_SEARCHES};
+use crate::{SEGMENT_BATCH, text};
 
 impl Round<'_> {
-    pub(super) async fn mend(&mut self) -> Result<(), String> {
+    pub(super) async fn repair_list(&mut self) -> Result<(), String> {
         if self.trusted(|view| view.holes().is_empty())? {
-            return self.shed_gaps().await;
+            return self.check_local_gaps().await;
         }
         let (tiering, name) = (self.tiering, self.replica.partition.topic_partition());
-        let turn = tiering.limits.searches.turn(SEARCHES).await;
+        let permit = tiering.limits.searches.permit(MAX_SEARCHES).await;
         self.catch_up().await?;
         let Some(last) = self.trusted(|view| view.holes().pop())? else { return Ok(()) };
         let mut listed = self.list_store().await?;
         listed.retain(|it| it.is_whole && it.start_offset < last.end);
         self.view(|view| listed.retain(|it| view.list.state(it.id) != Some(SegmentState::CopyFinished)))?;
         let (stored, unreadable) = self.read_manifests(&listed).await;
-        drop(turn);
-        let events = self.trusted(|view| view.mending(&stored))?;
+        drop(permit);
+        let events = self.trusted(|view| view.repair_events(&stored))?;
         let count = events.iter().filter(|event| event.state == SegmentState::CopyFinished).count();
         tiering.write(events).await?;
         if count > 0 {
@@ -56,8 +56,8 @@ impl Round<'_> {
     pub(super) async fn read_manifests(&self, listed: &[ListedSegment]) -> (Vec<SegmentMetadata>, Option<RemoteError>) {
         let tiering = self.tiering;
         let (mut stored, mut unreadable) = (Vec::new(), None);
-        for some in listed.chunks(AT_ONCE) {
-            for result in side_by_side((0..some.len()).collect(), |at: usize| tiering.storage().describe(&some[at])).await {
+        for some in listed.chunks(SEGMENT_BATCH) {
+            for result in run_concurrently((0..some.len()).collect(), |at: usize| tiering.storage().describe(&some[at])).await {
                 match result {
                     Ok(segment) => stored.push(segment),
                     Err(error) => unreadable = Some(error),
@@ -72,7 +72,7 @@ impl Round<'_> {
 
     /// Checks local offset gaps, where readers wait because a lost segment looks like compaction.
     /// If the store has records in a gap, the local segments before it are dropped.
-    async fn shed_gaps(&mut self) -> Result<(), String> {
+    async fn check_local_gaps(&mut self) -> Result<(), String> {
         if !self.log.has_unchecked_gaps() || self.highest_remote_offset < self.history.local_log_start_offset {
             self.log.note_checked_gaps();
             return Ok(());

@@ -1,12 +1,12 @@
 //! Synchronizes a leader's log start offset with the one in the store. The higher one wins.
 
-use super::{Round, SEARCHES};
+use super::{Round, MAX_SEARCHES};
 
 impl Round<'_> {
-    pub(super) async fn share_log_start(&mut self) -> Result<(), String> {
+    pub(super) async fn sync_log_start(&mut self) -> Result<(), String> {
         if !self.memory.has_learned_start {
             self.memory.has_learned_start = self.learn_log_start().await?;
-            self.memory.may_be_set_back &= !self.memory.has_learned_start;
+            self.memory.may_be_rolled_back &= !self.memory.has_learned_start;
         }
         // DeleteRecords may have failed to store it, or an earlier leader ran Apache Kafka.
         let start = self.history.log_start_offset;
@@ -19,10 +19,10 @@ impl Round<'_> {
     /// Applies the deletions that an out-of-sync leader missed. Returns whether it has caught up.
     async fn learn_log_start(&mut self) -> Result<bool, String> {
         let (tiering, replica) = (self.tiering, self.replica);
-        if !self.memory.may_be_set_back && (!replica.partition.may_have_missed_start() || self.view(|view| view.list.topic().is_empty())?) {
+        if !self.memory.may_be_rolled_back && (!replica.partition.may_have_missed_start() || self.view(|view| view.list.topic().is_empty())?) {
             return Ok(true);
         }
-        let turn = tiering.limits.searches.turn(SEARCHES).await;
+        let permit = tiering.limits.searches.permit(MAX_SEARCHES).await;
         tiering.create_store_if_unused().await?;
         let mut start = tiering.log_starts(&replica.partition).await?.of(&self.history.epochs);
         if start > self.history.log_start_offset {
@@ -30,7 +30,7 @@ impl Round<'_> {
             // It may have been another cluster's start, which a takeover has removed meanwhile.
             start = tiering.log_starts(&replica.partition).await?.of(&self.history.epochs);
         }
-        drop(turn);
+        drop(permit);
         if start > self.history.log_start_offset {
             self.raise_log_start(start.min(self.log.high_watermark()), "an earlier leader's deletion").await?;
         }
@@ -44,7 +44,7 @@ impl Round<'_> {
     pub(super) async fn store_log_start(&mut self, offset: i64) -> Result<(), String> {
         if offset > self.memory.stored_start {
             let tiering = self.tiering;
-            let _turn = tiering.limits.searches.turn(SEARCHES).await;
+            let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
             tiering.store_log_start(&self.replica.partition, offset).await?;
             self.memory.stored_start = offset;
         }

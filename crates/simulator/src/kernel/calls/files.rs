@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use nix::libc;
 
-use super::{Call, Outcome, REAL, fails, returns};
+use super::{Call, Outcome, PASS_THROUGH, fails, returns};
 use crate::kernel::disk::{Health, Inode, Sync};
 use crate::kernel::process::{Descriptor, DiskId, Next, Wait};
-use crate::kernel::{Event, FileOperation, HOST_FILES, SECOND, WALL_LEAD_NS};
+use crate::kernel::{Event, FileOperation, HOST_FILES, SECOND, WALL_OFFSET_NS};
 
 impl Call<'_> {
     /// Reads a path, which is relative to a descriptor or to the working directory.
@@ -45,7 +45,7 @@ impl Call<'_> {
         if HOST_FILES.iter().any(|file| path == Path::new(file)) {
             return self.open_in_directory(flags);
         }
-        let Some(disk) = self.disk_of(&path) else { return REAL };
+        let Some(disk) = self.disk_of(&path) else { return PASS_THROUGH };
         let existing = self.disks[disk].inode(&path);
         let creates = existing.is_none() && flags & libc::O_CREAT != 0;
         if let Some(outcome) = self.obstacle(disk, creates || (existing.is_some() && flags & libc::O_ACCMODE != libc::O_RDONLY)) {
@@ -66,7 +66,7 @@ impl Call<'_> {
             let inode = existing.or_else(|| self.disks[disk].inode(&path)).context("an opened file is on its disk")?;
             self.process.descriptors.insert(number, Descriptor::Stored(disk, inode, path));
         }
-        REAL
+        PASS_THROUGH
     }
 
     /// Opens an absolute path without its first slash, and so below the working directory.
@@ -74,7 +74,7 @@ impl Call<'_> {
         let address = self.arguments[usize::from(self.registers.orig_rax as i64 == libc::SYS_openat)];
         let number = self.tracee.make_other_call(&self.registers, libc::SYS_open, [address + 1, flags as u64, 0])?;
         self.tracee.answer(&self.registers, number)?;
-        REAL
+        PASS_THROUGH
     }
 
     /// Runs a call that changes a directory entry. On success, `note` records it on the disk.
@@ -84,7 +84,7 @@ impl Call<'_> {
         path: PathBuf,
         note: impl FnOnce(&mut Self, DiskId, &Path) -> std::io::Result<()>,
     ) -> Result<Outcome> {
-        let Some(disk) = self.disk_of(&path) else { return REAL };
+        let Some(disk) = self.disk_of(&path) else { return PASS_THROUGH };
         if let Some(outcome) = self.obstacle(disk, true) {
             return outcome;
         }
@@ -92,7 +92,7 @@ impl Call<'_> {
             note(self, disk, &path)?;
             self.report(operation, path);
         }
-        REAL
+        PASS_THROUGH
     }
 
     pub(super) fn make_directory(&mut self, path: PathBuf) -> Result<Outcome> {
@@ -123,8 +123,8 @@ impl Call<'_> {
 
     pub(super) fn read_file(&self) -> Result<Outcome> {
         match self.descriptor(self.arguments[0]) {
-            Descriptor::Stored(disk, ..) => self.obstacle(disk, false).unwrap_or(REAL),
-            _ => REAL,
+            Descriptor::Stored(disk, ..) => self.obstacle(disk, false).unwrap_or(PASS_THROUGH),
+            _ => PASS_THROUGH,
         }
     }
 
@@ -156,18 +156,18 @@ impl Call<'_> {
         // The disk has noted the write, so it must happen before a sync can begin.
         self.tracee.make_call()?;
         self.report(FileOperation::Write, path);
-        REAL
+        PASS_THROUGH
     }
 
     pub(super) fn truncate(&mut self) -> Result<Outcome> {
-        let Descriptor::Stored(disk, inode, path) = self.descriptor(self.arguments[0]) else { return REAL };
+        let Descriptor::Stored(disk, inode, path) = self.descriptor(self.arguments[0]) else { return PASS_THROUGH };
         if let Some(outcome) = self.obstacle(disk, true) {
             return outcome;
         }
         self.disks[disk].will_write(inode, self.now_ns)?;
         self.tracee.make_call()?;
         self.report(FileOperation::Truncate, path);
-        REAL
+        PASS_THROUGH
     }
 
     pub(super) fn begin_sync(&mut self, whole_disk: bool) -> Result<Outcome> {
@@ -197,27 +197,27 @@ impl Call<'_> {
         const CREATED_AT: u64 = 80;
         const MODIFIED_AT: u64 = 112;
         // The kernel caches directory entries, so lookups work on a failed disk too.
-        let Some(disk) = self.disk_of(&path) else { return REAL };
+        let Some(disk) = self.disk_of(&path) else { return PASS_THROUGH };
         if self.tracee.make_call()? != 0 {
-            return REAL;
+            return PASS_THROUGH;
         }
         // Hide the creation time: a power cut recreates the files, which looks like a cloned disk.
         self.tracee.write(self.arguments[4] + CREATED_AT, &[0; 16])?;
         if let Some(inode) = self.disks[disk].inode_of_real(u64::from_le_bytes(self.tracee.read(self.arguments[4] + INODE_AT)?)) {
-            let modified_ns = self.disks[disk].modified_ns(inode).wrapping_add(WALL_LEAD_NS);
+            let modified_ns = self.disks[disk].modified_ns(inode).wrapping_add(WALL_OFFSET_NS);
             let time = [modified_ns / SECOND, modified_ns % SECOND].map(u64::to_le_bytes);
             self.tracee.write(self.arguments[4] + MODIFIED_AT, time.as_flattened())?;
         }
-        REAL
+        PASS_THROUGH
     }
 
     pub(super) fn set_times(&mut self) -> Result<Outcome> {
-        let Descriptor::Stored(disk, inode, _) = self.descriptor(self.arguments[0]) else { return REAL };
+        let Descriptor::Stored(disk, inode, _) = self.descriptor(self.arguments[0]) else { return PASS_THROUGH };
         if let Some(outcome) = self.obstacle(disk, true) {
             return outcome;
         }
         let (seconds, nanoseconds) = self.tracee.read_pair(self.arguments[2] + 16)?;
-        *self.disks[disk].modified_ns(inode) = (seconds * SECOND + nanoseconds).wrapping_sub(WALL_LEAD_NS);
+        *self.disks[disk].modified_ns(inode) = (seconds * SECOND + nanoseconds).wrapping_sub(WALL_OFFSET_NS);
         returns(0)
     }
 
@@ -225,7 +225,7 @@ impl Call<'_> {
     pub(super) fn space(&self, path: PathBuf) -> Result<Outcome> {
         const BLOCK: u64 = 4096;
         const BLOCKS: u64 = 1 << 24;
-        let Some(disk) = self.disk_of(&path) else { return REAL };
+        let Some(disk) = self.disk_of(&path) else { return PASS_THROUGH };
         let free = if let Health::Full(bytes) = self.disks[disk].health { bytes / BLOCK } else { BLOCKS };
         let fields: [u64; 15] = [0, BLOCK, BLOCKS, free, free, 0, 0, 0, 255, BLOCK, 0, 0, 0, 0, 0];
         self.tracee.write(self.arguments[1], fields.map(u64::to_le_bytes).as_flattened())?;

@@ -17,7 +17,7 @@ use super::disk::Disk;
 use super::network::{Network, SocketId};
 use super::process::{Descriptor, Next, Process, ProcessId, Wait};
 use super::tracee::{Registers, Tracee};
-use super::{End, Event, Kernel};
+use super::{ProcessExit, Event, Kernel};
 
 /// The clock advances after this many system calls, so a busy program cannot freeze time.
 const CALLS_IN_A_STEP: u64 = 50;
@@ -32,7 +32,7 @@ enum Outcome {
 }
 
 /// The real kernel makes the call, or has made it.
-const REAL: Result<Outcome> = Ok(Outcome::Now(Next::Run));
+const PASS_THROUGH: Result<Outcome> = Ok(Outcome::Now(Next::Run));
 
 fn returns(result: usize) -> Result<Outcome> {
     Ok(Outcome::Now(Next::Return(result as i64)))
@@ -88,7 +88,7 @@ impl Kernel {
         match outcome {
             Outcome::Now(next) => thread.next = next,
             Outcome::After(wait, until_ns, next) => (thread.wait, thread.next) = (Some((wait, until_ns)), next),
-            Outcome::Exit(code) => self.end(id, End::Exit(code)),
+            Outcome::Exit(code) => self.end(id, ProcessExit::Exit(code)),
         }
         if self.has_acted {
             self.calls += 1;
@@ -168,8 +168,8 @@ impl Call<'_> {
             libc::SYS_statfs => self.space(self.path(None, a)?),
 
             // Rust's runtime polls the standard streams once, without waiting.
-            libc::SYS_poll if c == 0 => REAL,
-            libc::SYS_exit | libc::SYS_fcntl | libc::SYS_tgkill => REAL,
+            libc::SYS_poll if c == 0 => PASS_THROUGH,
+            libc::SYS_exit | libc::SYS_fcntl | libc::SYS_tgkill => PASS_THROUGH,
             _ => bail!("the simulator does not know it; add it to kernel/calls"),
         }
     }
@@ -185,7 +185,7 @@ impl Call<'_> {
             let descriptor = descriptor(self.process, number);
             self.process.descriptors.insert(number, descriptor);
         }
-        REAL
+        PASS_THROUGH
     }
 
     fn close(&mut self) -> Result<Outcome> {
@@ -195,7 +195,7 @@ impl Call<'_> {
             self.socket_owners.remove(&socket);
             self.network.close(socket, self.now_ns);
         }
-        REAL
+        PASS_THROUGH
     }
 
     fn write(&mut self, pieces: &[(u64, usize)], position: Option<u64>) -> Result<Outcome> {
@@ -218,7 +218,7 @@ impl Call<'_> {
                 }
                 returns(bytes.len())
             }
-            Descriptor::Other | Descriptor::Poller(_) => REAL,
+            Descriptor::Other | Descriptor::Poller(_) => PASS_THROUGH,
         }
     }
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use anyhow::{Context, Result, bail};
 use nix::libc;
 
-use super::{Call, Outcome, REAL, fails, returns};
+use super::{Call, Outcome, PASS_THROUGH, fails, returns};
 use crate::kernel::Event;
 use crate::kernel::network::SocketId;
 use crate::kernel::process::Descriptor;
@@ -44,7 +44,7 @@ impl Call<'_> {
             let socket = self.network.open(self.process.host);
             self.own(number, socket);
         }
-        REAL
+        PASS_THROUGH
     }
 
     pub(super) fn socket_pair(&mut self) -> Result<Outcome> {
@@ -53,7 +53,7 @@ impl Call<'_> {
                 self.own(i32::from_le_bytes(self.tracee.read(address)?), socket);
             }
         }
-        REAL
+        PASS_THROUGH
     }
 
     pub(super) fn bind(&mut self) -> Result<Outcome> {
@@ -84,7 +84,7 @@ impl Call<'_> {
             self.write_address(self.network.sockets[socket].remote.context("an accepted socket has a peer")?)?;
         }
         self.tracee.answer(&self.registers, number)?;
-        REAL
+        PASS_THROUGH
     }
 
     pub(super) fn socket_name(&self, of_peer: bool) -> Result<Outcome> {
@@ -97,7 +97,7 @@ impl Call<'_> {
 
     pub(super) fn socket_option(&mut self) -> Result<Outcome> {
         if (self.arguments[1] as i32, self.arguments[2] as i32) != (libc::SOL_SOCKET, libc::SO_ERROR) {
-            return REAL;
+            return PASS_THROUGH;
         }
         let socket = self.socket_id()?;
         self.tracee.write(self.arguments[3], &std::mem::take(&mut self.network.sockets[socket].error).to_le_bytes())?;

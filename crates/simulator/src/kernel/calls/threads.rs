@@ -5,7 +5,7 @@ use nix::libc;
 
 use super::{Call, Outcome, fails, returns};
 use crate::kernel::process::{Descriptor, Next, Wait};
-use crate::kernel::{MILLISECOND, SECOND, WALL_LEAD_NS};
+use crate::kernel::{MILLISECOND, SECOND, WALL_OFFSET_NS};
 
 impl Call<'_> {
     /// Returns the deadline in a `timespec`, which may be missing.
@@ -25,7 +25,7 @@ impl Call<'_> {
                 if u32::from_le_bytes(self.tracee.read(address)?) != value {
                     return fails(libc::EAGAIN);
                 }
-                let lead_ns = if operation as i32 & libc::FUTEX_CLOCK_REALTIME == 0 { 0 } else { WALL_LEAD_NS };
+                let lead_ns = if operation as i32 & libc::FUTEX_CLOCK_REALTIME == 0 { 0 } else { WALL_OFFSET_NS };
                 let until_ns = self.deadline_ns(timeout, command == libc::FUTEX_WAIT_BITSET)?.saturating_sub(lead_ns);
                 Ok(Outcome::After(Wait::Futex { address, value }, until_ns, Next::Return(-i64::from(libc::ETIMEDOUT))))
             }
@@ -41,7 +41,7 @@ impl Call<'_> {
     }
 
     pub(super) fn read_clock(&self) -> Result<Outcome> {
-        let now_ns = self.now_ns + if self.arguments[0] as i32 == libc::CLOCK_REALTIME { WALL_LEAD_NS } else { 0 };
+        let now_ns = self.now_ns + if self.arguments[0] as i32 == libc::CLOCK_REALTIME { WALL_OFFSET_NS } else { 0 };
         self.tracee.write(self.arguments[1], [now_ns / SECOND, now_ns % SECOND].map(u64::to_le_bytes).as_flattened())?;
         returns(0)
     }

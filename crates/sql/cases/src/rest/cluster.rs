@@ -8,11 +8,11 @@ use ottla_client::{Admin, ClientConfig, ClientKind, Consumer, Producer, Producer
 use ottla_sql::TopicInfo;
 use tokio::runtime::Runtime;
 
-use crate::records::Raw;
+use crate::records::TopicRecord;
 
 type Failure = Box<dyn std::error::Error>;
 /// The records of each partition, with their offsets.
-type Partitions = BTreeMap<i32, Vec<(i64, Raw)>>;
+type Partitions = BTreeMap<i32, Vec<(i64, TopicRecord)>>;
 
 pub(super) struct Cluster {
     admin: Admin,
@@ -49,14 +49,14 @@ impl Cluster {
         })
     }
 
-    pub(super) fn write(&self, records: &[(&str, Raw)]) -> Result<(), String> {
+    pub(super) fn write(&self, records: &[(&str, TopicRecord)]) -> Result<(), String> {
         if records.is_empty() {
             return Ok(());
         }
         within(&self.runtime, self.deadline, "write the inputs", async {
             let producer = Producer::connect(&ClientConfig::with_servers(ClientKind::Producer, &self.broker)?).await?;
             let mut deliveries = Vec::new();
-            for (topic, Raw { key, value, timestamp, headers }) in records {
+            for (topic, TopicRecord { key, value, timestamp, headers }) in records {
                 let (key, value) = (key.as_deref(), value.as_deref());
                 let record = ProducerRecord { topic, key, value, timestamp: Some(*timestamp), headers, ..ProducerRecord::default() };
                 deliveries.push(producer.send(record).await?);
@@ -86,7 +86,7 @@ impl Cluster {
             while consumer.position(&partition).await? < end {
                 for record in consumer.poll(Duration::from_millis(20)).await? {
                     let (key, value) = (record.key.map(Into::into), record.value.map(Into::into));
-                    let raw = Raw { key, value, timestamp: record.timestamp, headers: record.headers };
+                    let raw = TopicRecord { key, value, timestamp: record.timestamp, headers: record.headers };
                     found.entry(record.partition).or_default().push((record.offset, raw));
                 }
             }
@@ -97,7 +97,7 @@ impl Cluster {
     /// Returns a source partition that its query's group has not fully committed. Offsets are read
     /// before records, so the output of a committed record is already visible and in-flight work is
     /// never missed.
-    pub(super) fn first_behind(&self, readers: &[(String, Vec<String>)]) -> Result<Option<String>, String> {
+    pub(super) fn first_lagging(&self, readers: &[(String, Vec<String>)]) -> Result<Option<String>, String> {
         within(&self.runtime, self.deadline, "read the offsets of the queries", async {
             let mut committed = Vec::new();
             for (group, _) in readers {

@@ -21,51 +21,51 @@ use self::server::Server;
 use crate::case::Case;
 use crate::compare::{Checks, check_topic, difference};
 use crate::json::{Getters, Json};
-use crate::records::{Codec, Observed, layout_of};
+use crate::records::{Codec, DecodedRecord, layout_of};
 use crate::schedule::TIME_LIMIT;
-use crate::world::{Preset, World};
+use crate::test_env::{Preset, TestEnv};
 
 /// How long to retry a query with a wrong result: a store shows a transaction slightly later than
 /// the broker.
-const SETTLING: Duration = Duration::from_secs(2);
+const RETRY_PERIOD: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 const JSON: &str = "application/vnd.ksql.v1+json";
 const PROTOBUF: &str = "application/vnd.ksql.v1+protobuf";
 
-enum Stop {
+enum CaseError {
     /// The server rejected a request with this HTTP status and body.
     Refused(u16, Json),
     Failure(String),
 }
 
-impl From<String> for Stop {
-    fn from(reason: String) -> Stop {
-        Stop::Failure(reason)
+impl From<String> for CaseError {
+    fn from(reason: String) -> CaseError {
+        CaseError::Failure(reason)
     }
 }
 
 pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
     // Leave time to stop the server before the case times out.
-    let deadline = Instant::now() + TIME_LIMIT - server::STOPPING - Duration::from_secs(1);
+    let deadline = Instant::now() + TIME_LIMIT - server::STOP_TIMEOUT - Duration::from_secs(1);
     let is_query = |statement: &&String| statement.starts_with("SELECT ");
     let (others, queries) = case.statements.split_at(case.statements.iter().take_while(|statement| !is_query(statement)).count());
     if !queries.iter().all(|statement| is_query(&statement)) {
         return Err("the queries must stand after all other statements".to_owned());
     }
-    let (mut world, presets) = World::of_case(case)?;
+    let (mut world, presets) = TestEnv::of_case(case)?;
     let server = Server::start(program.ok_or("a case over HTTP needs the program ottla")?, deadline)?;
     let cluster = Cluster::connect(&server.broker, deadline)?;
     cluster.create(&world.topics.all())?;
     let registry = HttpRegistry::from_url(&format!("http://{}", server.registry)).map_err(|error| error.to_string())?;
     register(&presets, Http { address: &server.registry, deadline })?;
-    let has_inserts = rehearse(&mut world, others, case);
+    let has_inserts = dry_run(&mut world, others, case);
     let run = Run { case, engine: &world.engine, cluster, registry, sql: Http { address: &server.sql, deadline } };
     match (run.requests(others, queries, has_inserts), case.json.object("expectedError")?) {
         (Ok(()), None) => Ok(()),
         (Ok(()), Some(expected)) => Err(format!("Expected the error {expected}, but there was none")),
-        (Err(Stop::Refused(status, entity)), Some(expected)) => responses::check_error(expected, status, &entity, &case.statements),
-        (Err(Stop::Refused(status, entity)), None) => Err(format!("the server answered {status}: {}", entity["message"].plain())),
-        (Err(Stop::Failure(reason)), _) => Err(reason + &server.complaint()),
+        (Err(CaseError::Refused(status, entity)), Some(expected)) => responses::check_error(expected, status, &entity, &case.statements),
+        (Err(CaseError::Refused(status, entity)), None) => Err(format!("the server answered {status}: {}", entity["message"].plain())),
+        (Err(CaseError::Failure(reason)), _) => Err(reason + &server.log_suffix()),
     }
 }
 
@@ -90,7 +90,7 @@ fn register(presets: &[Preset], http: Http<'_>) -> Result<(), String> {
 
 /// Dry-runs the statements on the local engine to learn the topic formats. Returns whether one
 /// writes a record.
-fn rehearse(world: &mut World, statements: &[String], case: &Case) -> bool {
+fn dry_run(world: &mut TestEnv, statements: &[String], case: &Case) -> bool {
     let mut has_inserts = false;
     for text in statements {
         match world.engine.parse(text) {
@@ -111,7 +111,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn requests(&self, others: &[String], queries: &[String], has_inserts: bool) -> Result<(), Stop> {
+    fn requests(&self, others: &[String], queries: &[String], has_inserts: bool) -> Result<(), CaseError> {
         let case = self.case;
         let waits_for_query = case.json["inputConditions"].flag("waitForActivePushQuery")? == Some(true);
         // ksqlDB's queries start slowly, so they see all inputs in timestamp order. Ours start at
@@ -145,11 +145,11 @@ impl Run<'_> {
         Ok(case.outputs.iter().map(|record| &record.topic).collect_set().into_iter().try_for_each(|it| self.check_outputs(it))?)
     }
 
-    fn statements(&self, text: &str) -> Result<Vec<Json>, Stop> {
+    fn statements(&self, text: &str) -> Result<Vec<Json>, CaseError> {
         let body = json!({"ksql": text, "streamsProperties": self.case.properties}).to_string();
         match self.sql.send("POST", "/ksql", JSON, &body)?.json()? {
             (200, Json::Array(entities)) => Ok(entities),
-            (status, entity) => Err(Stop::Refused(status, entity)),
+            (status, entity) => Err(CaseError::Refused(status, entity)),
         }
     }
 
@@ -163,7 +163,7 @@ impl Run<'_> {
     }
 
     /// Waits until each persistent query runs, and has committed all records of its topics.
-    fn wait_for_queries(&self) -> Result<(), Stop> {
+    fn wait_for_queries(&self) -> Result<(), CaseError> {
         let without_number = |id: &str| id.trim_end_matches(|last: char| last.is_ascii_digit()).to_owned();
         loop {
             let (listed, mut readers, mut is_running) = (self.statements("SHOW QUERIES;")?, Vec::new(), true);
@@ -176,7 +176,7 @@ impl Run<'_> {
                     readers.push((format!("_confluent-ksql-{}query_{id}", server::SERVICE_ID), sources));
                 }
             }
-            let behind = if is_running { self.cluster.first_behind(&readers)? } else { Some("a query does not run".to_owned()) };
+            let behind = if is_running { self.cluster.first_lagging(&readers)? } else { Some("a query does not run".to_owned()) };
             match behind {
                 None => return Ok(()),
                 Some(reason) if Instant::now() + PAUSE * 10 > self.sql.deadline => return Err(format!("in the end {reason}").into()),
@@ -186,12 +186,12 @@ impl Run<'_> {
     }
 
     /// `writes_inputs` makes it write the inputs as soon as the response has begun.
-    fn query(&self, text: &str, accept: &str, expected: Option<&Json>, writes_inputs: bool) -> Result<(), Stop> {
+    fn query(&self, text: &str, accept: &str, expected: Option<&Json>, writes_inputs: bool) -> Result<(), CaseError> {
         let (path, body) = match accept {
             JSON => ("/query", json!({"ksql": text, "streamsProperties": self.case.properties})),
             _ => ("/query-stream", json!({"sql": text, "properties": self.case.properties})),
         };
-        let (in_order, settled) = (self.case.json["outputConditions"].flag("verifyOrder")? == Some(true), Instant::now() + SETTLING);
+        let (in_order, settled) = (self.case.json["outputConditions"].flag("verifyOrder")? == Some(true), Instant::now() + RETRY_PERIOD);
         loop {
             let mut response = self.sql.send("POST", path, accept, &body.to_string())?;
             if writes_inputs && response.status == 200 {
@@ -202,11 +202,11 @@ impl Run<'_> {
                 (200, Json::Array(entries)) => {
                     let checked = expected.map_or(Ok(()), |it| responses::check_query(it, &entries, accept == PROTOBUF, text, in_order));
                     let failed = entries.iter().find_map(|entry| entry.get("errorMessage")).filter(|_| expected.is_none());
-                    (failed.map_or(checked.map_err(Stop::Failure), |error| Err(format!("the query failed: {error}").into())), settled)
+                    (failed.map_or(checked.map_err(CaseError::Failure), |error| Err(format!("the query failed: {error}").into())), settled)
                 }
                 // A server that is still starting a query has no rows to give.
-                (503, entity) => (Err(Stop::Refused(503, entity)), self.sql.deadline - SETTLING),
-                (status, entity) => return Err(Stop::Refused(status, entity)),
+                (503, entity) => (Err(CaseError::Refused(503, entity)), self.sql.deadline - RETRY_PERIOD),
+                (status, entity) => return Err(CaseError::Refused(status, entity)),
             };
             if result.is_ok() || writes_inputs || Instant::now() > until {
                 return result;
@@ -219,14 +219,14 @@ impl Run<'_> {
     fn check_outputs(&self, topic: &str) -> Result<(), String> {
         let (layout, checks) = (layout_of(self.engine, topic)?, Checks { headers: false, zero_timestamps: true });
         let codec = Codec { layout: &layout, registry: &self.registry, reads_doubles: self.case.reads_doubles };
-        let mut partitions: Vec<Vec<Observed>> = Vec::new();
+        let mut partitions: Vec<Vec<DecodedRecord>> = Vec::new();
         for records in self.cluster.read(topic)?.into_values() {
             partitions.push(records.iter().rev().map(|(_, raw)| codec.read(raw)).collect::<Result<_, _>>()?);
         }
         let expected: Vec<_> = self.case.outputs.iter().filter(|record| record.topic == topic).collect();
         let mut actual = Vec::new();
         for record in &expected {
-            let is_next = |rest: &&mut Vec<Observed>| rest.last().is_some_and(|head| difference(record, head, checks).is_none());
+            let is_next = |rest: &&mut Vec<DecodedRecord>| rest.last().is_some_and(|head| difference(record, head, checks).is_none());
             let Some(head) = partitions.iter_mut().find(is_next).and_then(Vec::pop) else { break };
             actual.push(head);
         }

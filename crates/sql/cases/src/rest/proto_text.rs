@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use ottla_schema::protobuf::codec::{Kind, MessageType, Plain, Raw, Types};
+use ottla_schema::protobuf::codec::{Kind, MessageType, ScalarValue, Raw, Types};
 use ottla_schema::protobuf::outline::types_at;
 use ottla_schema::{SchemaType, Strictness};
 use ottla_sql_language::double_text;
@@ -37,14 +37,14 @@ fn fields(types: &Types, message: &MessageType, mut bytes: &[u8], indent: &str, 
     Some(())
 }
 
-fn scalar_text(value: Plain<'_>) -> Option<String> {
+fn scalar_text(value: ScalarValue<'_>) -> Option<String> {
     match value {
-        Plain::Double(number) => Some(double_text(number)),
-        Plain::Bool(value) => Some(value.to_string()),
-        Plain::Int(number) | Plain::Long(number) => Some(number.to_string()),
-        Plain::Text(text) => Some(format!("\"{}\"", escaped(text.as_bytes()))),
-        Plain::Bytes(bytes) => Some(format!("\"{}\"", escaped(bytes))),
-        Plain::UnsignedLong(_) | Plain::Float(_) => None,
+        ScalarValue::Double(number) => Some(double_text(number)),
+        ScalarValue::Bool(value) => Some(value.to_string()),
+        ScalarValue::Int(number) | ScalarValue::Long(number) => Some(number.to_string()),
+        ScalarValue::Text(text) => Some(format!("\"{}\"", escaped(text.as_bytes()))),
+        ScalarValue::Bytes(bytes) => Some(format!("\"{}\"", escaped(bytes))),
+        ScalarValue::UnsignedLong(_) | ScalarValue::Float(_) => None,
     }
 }
 

@@ -7,11 +7,11 @@ use ottla_wire::internal::SharedSort;
 use super::proto_text;
 use crate::compare::is_same;
 use crate::json::{Getters, Json};
-use crate::messages::says;
+use crate::messages::contains_message;
 
 pub(super) fn check_error(expected: &Json, status: u16, entity: &Json, statements: &[String]) -> Result<(), String> {
     let message = entity["message"].as_str().unwrap_or_default();
-    if let Some(part) = expected.text("message")?.filter(|part| !says(message, part)) {
+    if let Some(part) = expected.text("message")?.filter(|part| !contains_message(message, part)) {
         return Err(format!("Expected an error with \"{part}\" but got \"{message}\""));
     }
     if let Some(wanted) = expected.number::<u16>("status")?.filter(|wanted| *wanted != status) {
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_may_change_places_and_nothing_else_may_differ() {
+    fn only_row_order_may_differ() {
         let expected =
             json("{'query': [{'header': {'id|starts_with': 'A'}}, {'row': {'columns': [1.0]}}, {'row': {'columns': [{'X': 2}]}}]}");
         let good = "[{'header': {'id': 'AB', 'more': 1}}, {'row': {'columns': [{'X': 2}]}}, {'row': {'columns': [1.0]}}]";
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_needs_its_status_its_words_and_its_statement() {
+    fn error_must_match_status_message_and_statement() {
         let expected = json("{'type': 'KsqlStatementErrorMessage', 'status': 400, 'message': 'no'}");
         let good = "{'@type': 'statement_error', 'message': 'oh no', 'statementText': 'B;'}";
         let check = |status, text: &str| check_error(&expected, status, &json(text), &["A;".to_owned(), "B;".to_owned()]).is_ok();

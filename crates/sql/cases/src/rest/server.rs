@@ -10,7 +10,7 @@ use ottla_wire::internal::sync::Mutex;
 
 pub(super) const SERVICE_ID: &str = "default_";
 /// The time that the process gets to remove its data before it is killed.
-pub(super) const STOPPING: Duration = Duration::from_secs(4);
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 
 const OVERRIDES: [&str; 7] = [
     "auto.create.topics.enable=false",
@@ -65,7 +65,7 @@ impl Server {
         });
         while [&server.broker, &server.registry, &server.sql].iter().any(|address| address.is_empty()) {
             let line = lines.recv_timeout(deadline.saturating_duration_since(Instant::now()));
-            let line = line.map_err(|_| format!("the temporary server did not start{}", server.complaint()))?;
+            let line = line.map_err(|_| format!("the temporary server did not start{}", server.log_suffix()))?;
             let Some((service, rest)) = line.split_once(" ready on ") else { continue };
             let address = rest.split([' ', ',']).next().unwrap_or_default().trim_start_matches("http://").to_owned();
             match service {
@@ -79,7 +79,7 @@ impl Server {
     }
 
     /// Returns the server's last log line as a suffix for a failure message, or an empty string.
-    pub(super) fn complaint(&self) -> String {
+    pub(super) fn log_suffix(&self) -> String {
         let line = self.last_line.lock();
         if line.is_empty() { String::new() } else { format!(". The server's log ends: {line}") }
     }
@@ -88,7 +88,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         drop(self.process.stdin.take());
-        let deadline = Instant::now() + STOPPING;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
         }

@@ -9,15 +9,15 @@ use ottla_sql_language::ast::{CreateSource, InsertValues};
 use ottla_sql_language::{Column, Name, Namespace, ROWTIME, SqlType, Value, WINDOWEND, WINDOWSTART, quoted};
 
 use super::pipeline::Pipeline;
-use crate::records::{Raw, layout_of_source, split_window};
-use crate::world::World;
+use crate::records::{TopicRecord, layout_of_source, split_window};
+use crate::test_env::TestEnv;
 
-fn find<'a>(world: &'a World, name: &str) -> Result<&'a Arc<Source>, String> {
+fn find<'a>(world: &'a TestEnv, name: &str) -> Result<&'a Arc<Source>, String> {
     world.engine.source(name).ok_or_else(|| format!("{name} does not exist.{}", world.engine.did_you_mean(name)))
 }
 
 /// Compares the source's next record with the assertion, on the named columns or on all.
-pub(super) fn record(assertion: &InsertValues, is_tombstone: bool, world: &World, pipeline: &mut Pipeline) -> Result<(), String> {
+pub(super) fn record(assertion: &InsertValues, is_tombstone: bool, world: &TestEnv, pipeline: &mut Pipeline) -> Result<(), String> {
     let source = find(world, &assertion.target.name)?;
     let all = source.schema.key().chain(source.schema.value().filter(|_| !is_tombstone)).map(|column| column.name.clone());
     let names: Vec<Name> =
@@ -56,7 +56,7 @@ pub(super) fn record(assertion: &InsertValues, is_tombstone: bool, world: &World
 }
 
 /// Returns the values of a record's columns, with its time and its window among those of the key.
-fn columns_of(raw: &Raw, source: &Source, world: &World) -> Result<Vec<(Column, Value)>, String> {
+fn columns_of(raw: &TopicRecord, source: &Source, world: &TestEnv) -> Result<Vec<(Column, Value)>, String> {
     let (key, window) = raw.key.as_deref().map(|key| split_window(&layout_of_source(source), key)).transpose()?.unzip();
     let mut values = vec![(Column::key(ROWTIME, SqlType::BigInt), Value::BigInt(raw.timestamp))];
     for (name, time) in window.flatten().into_iter().flat_map(|window| [(WINDOWSTART, window.start), (WINDOWEND, window.end)]) {
@@ -86,9 +86,9 @@ fn show(value: &Value, sql_type: &SqlType) -> String {
 }
 
 /// Compares a source with the one that the assertion describes.
-pub(super) fn source(assertion: &CreateSource, world: &World, session: &Properties) -> Result<(), String> {
+pub(super) fn source(assertion: &CreateSource, world: &TestEnv, session: &Properties) -> Result<(), String> {
     let actual = find(world, &assertion.name.name)?;
-    let mut scratch = World::over(world.registry.copy())?;
+    let mut scratch = TestEnv::over(world.registry.copy())?;
     let expected = scratch.declare(assertion, session)?;
     let facts = |source: &Source| {
         let timestamp = source.timestamp.as_ref();

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use ottla_sql::{Properties, check_property};
 use ottla_sql_language::ast::Statement;
-use ottla_sql_language::{Grammar, Piece, Variables, split, substitute};
+use ottla_sql_language::{Grammar, StatementText, Variables, split, substitute};
 
 use self::pipeline::Pipeline;
 use crate::driver::now;
-use crate::messages::says;
-use crate::records::Raw;
+use crate::messages::contains_message;
+use crate::records::TopicRecord;
 use crate::schedule::Job;
-use crate::world::{World, read_text};
+use crate::test_env::{TestEnv, read_text};
 
 enum Step {
     Statement(String, u32),
@@ -60,7 +60,7 @@ pub(crate) fn tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job>, Str
 fn run(steps: &[Step], file: &Path) -> Result<(), String> {
     let folder = file.parent().unwrap_or(Path::new("")).to_owned();
     let mut test =
-        Test { world: World::new()?, pipeline: Pipeline::default(), session: Properties::new(), variables: Variables::new(), folder };
+        Test { world: TestEnv::new()?, pipeline: Pipeline::default(), session: Properties::new(), variables: Variables::new(), folder };
     let mut expected: Option<&str> = None;
     for step in steps {
         match step {
@@ -68,7 +68,7 @@ fn run(steps: &[Step], file: &Path) -> Result<(), String> {
             Step::Statement(text, line) => match (test.statement(text, Grammar::Script), expected) {
                 (Ok(()), _) => {}
                 (Err(error), None) => return Err(format!("{}:{line}: {error}", file.display())),
-                (Err(error), Some(part)) if says(&error, part) => return Ok(()),
+                (Err(error), Some(part)) if contains_message(&error, part) => return Ok(()),
                 (Err(error), Some(part)) => {
                     return Err(format!("{}:{line}: Expected exception with message \"{part}\" but got \"{error}\"", file.display()));
                 }
@@ -79,7 +79,7 @@ fn run(steps: &[Step], file: &Path) -> Result<(), String> {
 }
 
 struct Test {
-    world: World,
+    world: TestEnv,
     pipeline: Pipeline,
     session: Properties,
     variables: Variables,
@@ -95,7 +95,7 @@ impl Test {
         Ok(())
     }
 
-    fn piece(&mut self, piece: &Piece<'_>, grammar: Grammar) -> Result<(), String> {
+    fn piece(&mut self, piece: &StatementText<'_>, grammar: Grammar) -> Result<(), String> {
         match piece.parse(&self.world.engine, grammar).map_err(|error| error.message)? {
             Statement::Set { name, value } => {
                 check_property(&name, &value).map_err(|error| error.message)?;
@@ -114,7 +114,7 @@ impl Test {
             }
             Statement::InsertValues(insert) => {
                 let record = self.world.engine.insert_values(&insert, &self.session, now()).map_err(|error| error.message)?;
-                let raw = Raw { key: record.key, value: record.value, timestamp: record.timestamp, headers: Vec::new() };
+                let raw = TopicRecord { key: record.key, value: record.value, timestamp: record.timestamp, headers: Vec::new() };
                 self.pipeline.send(&record.topic, raw)?;
             }
             Statement::AssertValues(values) => asserts::record(&values, false, &self.world, &mut self.pipeline)?,

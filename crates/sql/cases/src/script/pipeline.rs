@@ -7,20 +7,20 @@ use indexmap::IndexMap;
 use ottla_sql::{Applied, PersistentQuery};
 
 use crate::driver::Driver;
-use crate::records::Raw;
+use crate::records::TopicRecord;
 
 struct Running {
     query: Arc<PersistentQuery>,
     driver: Driver,
     /// The records buffered while the query is paused, or `None` while it runs.
-    held: Option<Vec<(String, Raw)>>,
+    held: Option<Vec<(String, TopicRecord)>>,
 }
 
 #[derive(Default)]
 pub(super) struct Pipeline {
     queries: IndexMap<String, Running>,
     /// The records of each topic that no assertion has taken yet.
-    unread: HashMap<String, VecDeque<Raw>>,
+    unread: HashMap<String, VecDeque<TopicRecord>>,
 }
 
 impl Pipeline {
@@ -47,11 +47,11 @@ impl Pipeline {
         Ok(())
     }
 
-    pub(super) fn send(&mut self, topic: &str, raw: Raw) -> Result<(), String> {
+    pub(super) fn send(&mut self, topic: &str, raw: TopicRecord) -> Result<(), String> {
         self.write(topic, raw, &mut Vec::new())
     }
 
-    pub(super) fn next(&mut self, topic: &str) -> Option<Raw> {
+    pub(super) fn next(&mut self, topic: &str) -> Option<TopicRecord> {
         self.unread.get_mut(topic)?.pop_front()
     }
 
@@ -61,7 +61,7 @@ impl Pipeline {
     }
 
     /// `path` holds the topics through which the record has come.
-    fn write(&mut self, topic: &str, raw: Raw, path: &mut Vec<String>) -> Result<(), String> {
+    fn write(&mut self, topic: &str, raw: TopicRecord, path: &mut Vec<String>) -> Result<(), String> {
         if path.iter().any(|earlier| earlier == topic) {
             return Err(format!("Detected illegal cycle in topology: {}->{topic}", path.join("->")));
         }
@@ -76,7 +76,7 @@ impl Pipeline {
         Ok(())
     }
 
-    fn feed(&mut self, index: usize, topic: &str, raw: &Raw, path: &mut Vec<String>) -> Result<(), String> {
+    fn feed(&mut self, index: usize, topic: &str, raw: &TopicRecord, path: &mut Vec<String>) -> Result<(), String> {
         let running = &mut self.queries[index];
         if let Some(held) = &mut running.held {
             held.push((topic.to_owned(), raw.clone()));

@@ -13,9 +13,9 @@ use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::ast::{Identifier, Listing, Statement};
 use ottla_sql_language::lexer::is_reserved;
 use ottla_sql_language::standard::is_query;
-use ottla_sql_language::{Place, SqlError, SqlResult, quoted, quoted_if_needed};
+use ottla_sql_language::{Span, SqlError, SqlResult, quoted, quoted_if_needed};
 use ottla_sql_server::SUBSTITUTION;
-use ottla_sql_topics::{READING, Request, Topics, consumer_config, source_words};
+use ottla_sql_topics::{FIXED_CONFIG, Request, Topics, consumer_config, source_words};
 use serde_json::{Value, json};
 
 use super::listings;
@@ -29,7 +29,7 @@ const MAX_MEMORY_MB: u32 = 1024;
 pub(crate) struct Direct {
     pub(crate) topics: Topics,
     servers: String,
-    _notices: ottla_cli::lost_brokers::Printing,
+    _notices: ottla_cli::lost_brokers::NoticeGuard,
 }
 
 impl Direct {
@@ -44,7 +44,7 @@ impl Direct {
         let registry = registry.map(|registry| Arc::new(HttpRegistry::from(registry)) as Arc<dyn SchemaRegistry>);
         let reader = consumer_config(client_builder(session, options, ClientKind::Consumer, ["command-config"])?)?;
         let (admin, consumer): (ottla_client::Admin, _) = (reach(session, &config).await?, reach(session, &reader).await?);
-        let _notices = session.tell_of_lost_brokers(admin.cluster());
+        let _notices = session.report_lost_brokers(admin.cluster());
         let topics = Topics::new(admin, consumer, registry, (megabytes as usize).saturating_mul(1 << 20))?;
         Ok(Direct { topics, servers: describe_servers(&config), _notices })
     }
@@ -59,7 +59,7 @@ impl Direct {
             return Ok(());
         }
         check_property(name, value)?;
-        match READING.iter().find(|(fixed, only)| session_property(name) == Some(*fixed) && !value.trim().eq_ignore_ascii_case(only)) {
+        match FIXED_CONFIG.iter().find(|(fixed, only)| session_property(name) == Some(*fixed) && !value.trim().eq_ignore_ascii_case(only)) {
             Some((fixed, only)) => Err(SqlError::new(format!("Without a server, {fixed} is always {only}. WHERE can choose the records."))),
             None => Ok(()),
         }
@@ -76,7 +76,7 @@ impl Direct {
         for topic in self.topics.names().await?.into_iter().filter(|topic| !topic.starts_with("__")) {
             let mut known = Vec::new();
             if named.iter().any(|name| name.eq_ignore_ascii_case(&topic)) {
-                let name = Identifier { name: topic.replace('.', "_").into(), place: Place::default() };
+                let name = Identifier { name: topic.replace('.', "_").into(), place: Span::default() };
                 known = self.topics.describe(&name, "").await.map(|described| columns(&described.source)).unwrap_or_default();
             }
             sources.push((if is_reserved(&topic.to_uppercase()) { quoted(&topic) } else { topic }, known));

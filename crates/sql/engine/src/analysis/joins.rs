@@ -1,9 +1,9 @@
 //! Checks the ON clauses, and orders their sides so that each join adds one source on the right.
 
 use ottla_sql_language::ast::{ComparisonOperator, Expr, ExprKind, Join, JoinKind, Within};
-use ottla_sql_language::{Place, SqlResult, quoted};
+use ottla_sql_language::{Span, SqlResult, quoted};
 
-use super::scope::{Aliased, Extras, Scope};
+use super::scope::{AliasedSource, ExtraColumns, Scope};
 use crate::source::WindowType;
 use crate::wording::refuse;
 
@@ -17,8 +17,8 @@ pub(crate) struct JoinInfo {
     pub(crate) right: Expr,
     /// Whether the text has the new source's expression first.
     pub(crate) flipped: bool,
-    pub(crate) place: Place,
-    pub(crate) condition: Place,
+    pub(crate) place: Span,
+    pub(crate) condition: Span,
 }
 
 impl JoinInfo {
@@ -45,7 +45,7 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
         }
         _ => return refuse(on.place, format!("Unsupported join expression: {on}")),
     };
-    scope.check(&on, "JOIN ON", Extras::default())?;
+    scope.check(&on, "JOIN ON", ExtraColumns::default())?;
     let (first_source, second_source) = (only_source(first, &on, scope)?, only_source(second, &on, scope)?);
     let alias = |index: usize| quoted(&scope.sources[index].alias);
     if first_source == second_source {
@@ -94,7 +94,7 @@ fn only_source(side: &Expr, on: &Expr, scope: &Scope) -> SqlResult<usize> {
     }
 }
 
-fn check_windows(left: &Aliased, right: &Aliased, place: Place) -> SqlResult<()> {
+fn check_windows(left: &AliasedSource, right: &AliasedSource, place: Span) -> SqlResult<()> {
     match (left.source.window.map(|window| window.kind), right.source.window.map(|window| window.kind)) {
         (None, None) => Ok(()),
         (Some(a), Some(b)) if (a == WindowType::Session) == (b == WindowType::Session) => Ok(()),
@@ -108,7 +108,7 @@ fn check_windows(left: &Aliased, right: &Aliased, place: Place) -> SqlResult<()>
             ),
         ),
         (a, b) => {
-            let line = |side: &Aliased, kind: Option<WindowType>| {
+            let line = |side: &AliasedSource, kind: Option<WindowType>| {
                 format!("{} is {} windowed", quoted(&side.alias), kind.map_or("not", WindowType::name))
             };
             refuse(place, format!("Can not join windowed source to non-windowed source.\n{}\n{}", line(left, a), line(right, b)))

@@ -6,15 +6,15 @@ pub(crate) mod scope;
 use ottla_sql_functions::{FunctionKind, function};
 use ottla_sql_language::aliases::{Aliases, joined};
 use ottla_sql_language::ast::{Emit, Expr, ExprKind, Query, SelectItem, SourceKind, Window};
-use ottla_sql_language::{Name, Place, SqlResult, is_system_column};
+use ottla_sql_language::{Name, Span, SqlResult, is_system_column};
 
 use self::joins::JoinInfo;
-use self::scope::{Extras, Scope, column_name};
+use self::scope::{ExtraColumns, Scope, column_name};
 use crate::metastore::Metastore;
 use crate::wording::{commas, placed, refuse};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum QueryKind {
     Persistent,
     Push,
     Pull,
@@ -22,9 +22,9 @@ pub(crate) enum Purpose {
     OneOff,
 }
 
-pub(crate) enum Item {
+pub(crate) enum SelectEntry {
     /// The columns of the source at this position of the scope, or of all.
-    All(Option<usize>, Place),
+    All(Option<usize>, Span),
     Fields(Expr),
     Single(Expr, Name),
 }
@@ -33,7 +33,7 @@ pub(crate) enum Item {
 pub(crate) struct Analysis {
     pub(crate) scope: Scope,
     pub(crate) joins: Vec<JoinInfo>,
-    pub(crate) items: Vec<Item>,
+    pub(crate) items: Vec<SelectEntry>,
     pub(crate) filter: Option<Expr>,
     pub(crate) group_by: Vec<Expr>,
     pub(crate) partition_by: Vec<Expr>,
@@ -42,12 +42,12 @@ pub(crate) struct Analysis {
     pub(crate) is_final: bool,
     /// Whether it has GROUP BY, or an aggregate call over all rows.
     pub(crate) is_aggregation: bool,
-    pub(crate) place: Place,
+    pub(crate) place: Span,
 }
 
 impl Analysis {
-    pub(crate) fn of(query: &Query, purpose: Purpose, metastore: &Metastore) -> SqlResult<Analysis> {
-        let is_persistent = purpose == Purpose::Persistent;
+    pub(crate) fn of(query: &Query, purpose: QueryKind, metastore: &Metastore) -> SqlResult<Analysis> {
+        let is_persistent = purpose == QueryKind::Persistent;
         let scope = Scope::of(query, metastore)?;
         let items = items(query, &scope)?;
         let qualified =
@@ -72,12 +72,12 @@ impl Analysis {
             check_alias(expression, alias, is_persistent)?;
         }
         for item in &analysis.items {
-            if let Item::Single(expression, _) | Item::Fields(expression) = item {
+            if let SelectEntry::Single(expression, _) | SelectEntry::Fields(expression) = item {
                 analysis.check_table_functions(expression, None)?;
             }
         }
         analysis.check_columns()?;
-        if purpose != Purpose::OneOff {
+        if purpose != QueryKind::OneOff {
             analysis.check_value_formats()?;
         }
         if is_persistent
@@ -89,11 +89,11 @@ impl Analysis {
     }
 
     pub(crate) fn singles(&self) -> impl Iterator<Item = (&Expr, &Name)> {
-        self.items.iter().filter_map(|item| if let Item::Single(expression, alias) = item { Some((expression, alias)) } else { None })
+        self.items.iter().filter_map(|item| if let SelectEntry::Single(expression, alias) = item { Some((expression, alias)) } else { None })
     }
 
     fn check_columns(&self) -> SqlResult<()> {
-        let extras = Extras { window_bounds: self.window.is_some(), synthetic_key: false };
+        let extras = ExtraColumns { window_bounds: self.window.is_some(), synthetic_key: false };
         for (clause, expressions) in [
             ("WHERE", self.filter.as_slice()),
             ("GROUP BY", &self.group_by),
@@ -103,10 +103,10 @@ impl Analysis {
             expressions.iter().try_for_each(|expression| self.scope.check(expression, clause, extras))?;
         }
         self.items.iter().try_for_each(|item| match item {
-            Item::Single(expression, _) | Item::Fields(expression) => {
-                self.scope.check(expression, "SELECT", Extras { synthetic_key: self.group_by.is_empty(), ..extras })
+            SelectEntry::Single(expression, _) | SelectEntry::Fields(expression) => {
+                self.scope.check(expression, "SELECT", ExtraColumns { synthetic_key: self.group_by.is_empty(), ..extras })
             }
-            Item::All(..) => Ok(()),
+            SelectEntry::All(..) => Ok(()),
         })
     }
 
@@ -156,15 +156,15 @@ pub(crate) fn is_call_of(expression: &Expr, kind: FunctionKind) -> bool {
     matches!(&expression.kind, ExprKind::Call { name, .. } if function(name).is_some_and(|function| function.kind == kind))
 }
 
-fn items(query: &Query, scope: &Scope) -> SqlResult<Vec<Item>> {
+fn items(query: &Query, scope: &Scope) -> SqlResult<Vec<SelectEntry>> {
     let mut aliases = Aliases::avoiding(scope.sources.iter().flat_map(|aliased| &aliased.source.schema.columns));
     let mut item = |item: &SelectItem| match item {
-        SelectItem::All { source: None, at } => Ok(Item::All(None, at.0)),
+        SelectItem::All { source: None, at } => Ok(SelectEntry::All(None, at.0)),
         SelectItem::All { source: Some(source), at } => match scope.position(&source.name) {
-            Some(position) => Ok(Item::All(Some(position), at.0)),
+            Some(position) => Ok(SelectEntry::All(Some(position), at.0)),
             None => Err(placed(source.place, format!("'{}' is not a valid stream/table name or alias.", source.name))),
         },
-        SelectItem::StructAll { base } => Ok(Item::Fields(scope.qualify(base)?)),
+        SelectItem::StructAll { base } => Ok(SelectEntry::Fields(scope.qualify(base)?)),
         SelectItem::Single { expression, alias } => {
             let expression = scope.qualify(expression)?;
             let alias = match (alias, &expression.kind) {
@@ -173,7 +173,7 @@ fn items(query: &Query, scope: &Scope) -> SqlResult<Vec<Item>> {
                 (None, ExprKind::Column { name, .. }) => name.clone(),
                 (None, _) => aliases.of(&expression),
             };
-            Ok(Item::Single(expression, alias))
+            Ok(SelectEntry::Single(expression, alias))
         }
     };
     query.select.iter().map(&mut item).collect()

@@ -16,13 +16,13 @@ use crate::wording::{placed, refuse, series};
 pub const MAX_SOURCES: usize = 32;
 
 #[derive(Clone)]
-pub(crate) struct Aliased {
+pub(crate) struct AliasedSource {
     pub(crate) alias: Name,
     pub(crate) source: Arc<Source>,
     columns: HashSet<Name>,
 }
 
-impl Aliased {
+impl AliasedSource {
     fn has(&self, column: &str) -> bool {
         is_pseudo_column(column) || (self.source.window.is_some() && is_window_bound(column)) || self.columns.contains(column)
     }
@@ -30,12 +30,12 @@ impl Aliased {
 
 /// The sources in the order of the text. The first is that of FROM.
 pub(crate) struct Scope {
-    pub(crate) sources: Vec<Aliased>,
+    pub(crate) sources: Vec<AliasedSource>,
 }
 
 impl Scope {
     pub(crate) fn of(query: &Query, metastore: &Metastore) -> SqlResult<Scope> {
-        let mut sources: Vec<Aliased> = Vec::new();
+        let mut sources: Vec<AliasedSource> = Vec::new();
         for relation in std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation)) {
             let (name, place) = (&relation.source.name, relation.source.place);
             let Some(source) = metastore.sources.get(name) else {
@@ -55,7 +55,7 @@ impl Scope {
                 return refuse(relation.alias.place, format!("Two sources have the alias '{alias}'. Give each its own."));
             }
             let columns = source.schema.columns.iter().map(|column| column.name.clone()).collect();
-            sources.push(Aliased { alias, source: source.clone(), columns });
+            sources.push(AliasedSource { alias, source: source.clone(), columns });
         }
         let scope = Scope { sources };
         scope.check_joined_names(query)?;
@@ -84,7 +84,7 @@ impl Scope {
         self.sources.len() > 1
     }
 
-    pub(crate) fn first(&self) -> &Aliased {
+    pub(crate) fn first(&self) -> &AliasedSource {
         &self.sources[0]
     }
 
@@ -132,7 +132,7 @@ impl Scope {
     }
 
     /// Refuses a column that does not exist in a qualified expression.
-    pub(crate) fn check(&self, expression: &Expr, clause: &str, extras: Extras) -> SqlResult<()> {
+    pub(crate) fn check(&self, expression: &Expr, clause: &str, extras: ExtraColumns) -> SqlResult<()> {
         for node in expression.walk() {
             let ExprKind::Column { source, name } = &node.kind else { continue };
             let is_bound = extras.window_bounds && is_window_bound(name);
@@ -167,7 +167,7 @@ impl Scope {
 
 /// Columns that a clause can use although no source has them.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Extras {
+pub(crate) struct ExtraColumns {
     pub(crate) window_bounds: bool,
     pub(crate) synthetic_key: bool,
 }

@@ -11,7 +11,7 @@ use ottla_sql_language::{Column, LogicalSchema, Name, ROWTIME, SqlError, SqlResu
 use super::context::{Context, ENDLESS, changes_key, keeping_nulls, key_columns, term, type_of, value_format};
 use super::projection::{KEY_ADVICE, NO_VALUE, Select, check_distinct, missing_keys};
 use crate::analysis::scope::column_name;
-use crate::analysis::{Analysis, Purpose, is_call_of};
+use crate::analysis::{Analysis, QueryKind, is_call_of};
 use crate::source::{KeyFormat, WindowInfo, WindowType, window_bounds};
 use crate::step::{Aggregation, Op, Step, Windowing};
 use crate::wording::{commas, plural, refuse, series};
@@ -19,7 +19,7 @@ use crate::wording::{commas, plural, refuse, series};
 const DAY_MS: i64 = 86_400_000;
 
 /// The aggregate calls and columns that the clauses of an aggregation use.
-struct Uses<'a> {
+struct AggregateUsage<'a> {
     groups: &'a [Expr],
     is_windowed: bool,
     calls: IndexSet<Expr>,
@@ -44,11 +44,11 @@ pub(crate) fn plan(input: Step, selects: &[Select], analysis: &Analysis, context
     let having = analysis.having.as_ref().map(|having| scope.flatten(having)).transpose()?;
     let values: Vec<_> = selects.iter().filter(|(_, expression)| sink.is_none() || !groups.contains(expression)).cloned().collect();
     let is_windowed = analysis.window.is_some();
-    let mut uses = Uses { groups: &groups, is_windowed, calls: IndexSet::new(), kept: IndexSet::new(), from_key: Vec::new() };
+    let mut uses = AggregateUsage { groups: &groups, is_windowed, calls: IndexSet::new(), kept: IndexSet::new(), from_key: Vec::new() };
     uses.check(selects, having.as_ref(), analysis)?;
     values.iter().map(|(_, expression)| expression).chain(&having).for_each(|expression| uses.keep(expression));
     if let Some(stored) = &context.stored_before {
-        uses.spare_store(stored);
+        uses.keep_store_layout(stored);
     }
 
     let key = output_key(&input, &groups, selects, &uses, context)?;
@@ -71,7 +71,7 @@ pub(crate) fn plan(input: Step, selects: &[Select], analysis: &Analysis, context
     Ok(step)
 }
 
-impl Uses<'_> {
+impl AggregateUsage<'_> {
     fn check(&mut self, selects: &[Select], having: Option<&Expr>, analysis: &Analysis) -> SqlResult<()> {
         let mut ungrouped_selects = Vec::new();
         for (_, expression) in selects {
@@ -148,7 +148,7 @@ impl Uses<'_> {
 
     /// Reads newly used key columns, as in `AS_VALUE(k)`, from the key. An upgrade then keeps the
     /// store layout, and old rows get the column too.
-    fn spare_store(&mut self, stored: &[Name]) {
+    fn keep_store_layout(&mut self, stored: &[Name]) {
         for (index, group) in self.groups.iter().enumerate() {
             if column_name(group).is_some_and(|name| !stored.contains(name) && self.kept.shift_remove(name)) {
                 self.from_key.push(index);
@@ -170,7 +170,7 @@ fn result_name(index: usize) -> String {
 }
 
 /// The key of the result, whose columns have the aliases that SELECT gives them.
-fn output_key(input: &Step, groups: &[Expr], selects: &[Select], uses: &Uses<'_>, context: &Context<'_>) -> SqlResult<Vec<Column>> {
+fn output_key(input: &Step, groups: &[Expr], selects: &[Select], uses: &AggregateUsage<'_>, context: &Context<'_>) -> SqlResult<Vec<Column>> {
     let bounds = window_bounds().into_iter().filter(|_| uses.is_windowed && input.key.window.is_none());
     let compiler = context.compiler(&input.schema.columns.iter().cloned().chain(bounds).collect());
     let columns = selects.iter().map(|(alias, expression)| Ok(Column::value(alias.clone(), type_of(&compiler, expression)?)));
@@ -192,7 +192,7 @@ fn output_key(input: &Step, groups: &[Expr], selects: &[Select], uses: &Uses<'_>
     Ok(key)
 }
 
-fn check_groups_are_selected(groups: &[Expr], selects: &[Select], uses: &Uses<'_>, analysis: &Analysis, sink: &Name) -> SqlResult<()> {
+fn check_groups_are_selected(groups: &[Expr], selects: &[Select], uses: &AggregateUsage<'_>, analysis: &Analysis, sink: &Name) -> SqlResult<()> {
     if analysis.group_by.is_empty() {
         let text = |call: &Expr| match &call.kind {
             ExprKind::Call { name, arguments } if arguments.is_empty() => format!("{name}({ROWTIME})"),
@@ -210,7 +210,7 @@ fn check_groups_are_selected(groups: &[Expr], selects: &[Select], uses: &Uses<'_
 
 /// Leaves only the columns that the aggregation reads, so that no others travel through its
 /// repartition topic.
-fn prepare(input: Step, uses: &Uses<'_>, analysis: &Analysis, context: &Context<'_>) -> SqlResult<Step> {
+fn prepare(input: Step, uses: &AggregateUsage<'_>, analysis: &Analysis, context: &Context<'_>) -> SqlResult<Step> {
     let mut names = uses.kept.clone();
     names.extend(uses.groups.iter().chain(&uses.calls).flat_map(Expr::walk).filter_map(column_name).cloned());
     let mut selects: Vec<Select> = names.into_iter().map(|name| (name.clone(), Expr::column(name))).collect();
@@ -223,12 +223,12 @@ fn prepare(input: Step, uses: &Uses<'_>, analysis: &Analysis, context: &Context<
     context.materialize(context.project(input, "Aggregate.Prepare", key, &selects)?, "Aggregate-Prepare-Last")
 }
 
-fn aggregate(input: Step, uses: &Uses<'_>, analysis: &Analysis, context: &Context<'_>) -> SqlResult<Step> {
+fn aggregate(input: Step, uses: &AggregateUsage<'_>, analysis: &Analysis, context: &Context<'_>) -> SqlResult<Step> {
     let compiler = context.compiler(&input.schema);
     let is_table = input.kind == SourceKind::Table;
     let key = key_columns(&compiler, &input.schema, uses.groups)?;
     // After an outer join, the column that names the key can be NULL where the key is not.
-    let doubts_key = context.purpose == Purpose::OneOff && analysis.joins.iter().any(|join| join.kind != JoinKind::Inner);
+    let doubts_key = context.purpose == QueryKind::OneOff && analysis.joins.iter().any(|join| join.kind != JoinKind::Inner);
     let regroups = is_table || doubts_key || input.key.window.is_some() || changes_key(&input.key_columns(), uses.groups);
     let spec = if input.key.spec.format == Format::None { FormatSpec::new(context.settings.key_format()) } else { input.key.spec.clone() };
     let mut format = if regroups { KeyFormat { spec, window: None }.for_key(&key) } else { input.key.clone() };
@@ -283,7 +283,7 @@ fn window_info(window: &Window) -> WindowInfo {
     }
 }
 
-fn windowing(window: &Window, is_final: bool, purpose: Purpose) -> SqlResult<Windowing> {
+fn windowing(window: &Window, is_final: bool, purpose: QueryKind) -> SqlResult<Windowing> {
     let (size, advance) = match window.kind {
         WindowKind::Tumbling { size } => (size.millis(), Some(size.millis())),
         WindowKind::Hopping { size, advance } => (size.millis(), Some(advance.millis())),
@@ -303,7 +303,7 @@ fn windowing(window: &Window, is_final: bool, purpose: Purpose) -> SqlResult<Win
         (Some(advance), _) if size / advance > MAX_WINDOWS_PER_ROW => {
             format!("Each row would fall into {} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Advance by more.", size / advance)
         }
-        _ if purpose == Purpose::OneOff => return Ok(Windowing { size, advance, grace: ENDLESS, retention: None, is_final: false }),
+        _ if purpose == QueryKind::OneOff => return Ok(Windowing { size, advance, grace: ENDLESS, retention: None, is_final: false }),
         (_, Some(retention)) if retention < size + grace => format!(
             "The retention period of the {} store Aggregate-Aggregate-Materialize must be no smaller than its {} plus the grace period. \
              Got {}=[{size}], grace=[{grace}], retention=[{retention}]",

@@ -10,11 +10,11 @@ use ottla_sql_language::{
     Column, LogicalSchema, Name, Namespace, Quoting, ROWTIME, SqlError, SqlResult, SqlType, Value, is_window_bound, quoted,
 };
 
-use crate::analysis::Purpose;
+use crate::analysis::QueryKind;
 use crate::analysis::scope::column_name;
 use crate::properties::{JSON_SCHEMAS, PULL_INTERPRETER, Settings};
 use crate::source::{KeyFormat, QueryTopic, Source, TimestampColumn, in_value};
-use crate::step::{Channel, KeyPart, Op, Reading, Step, Term, TimeColumn};
+use crate::step::{Channel, KeyPart, Op, SourceStep, Step, Term, TimeColumn};
 use crate::wording::refuse;
 
 pub(crate) type Registry = Option<Arc<dyn SchemaRegistry>>;
@@ -51,7 +51,7 @@ fn check_times(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<()> {
 
 pub(crate) struct Context<'a> {
     pub(crate) settings: &'a Settings,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: QueryKind,
     /// The columns that the aggregation of a replaced query stores beside its states.
     pub(crate) stored_before: Option<Vec<Name>>,
     registry: Registry,
@@ -61,15 +61,15 @@ pub(crate) struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    pub(crate) fn new(settings: &'a Settings, purpose: Purpose, registry: &Registry) -> Context<'a> {
+    pub(crate) fn new(settings: &'a Settings, purpose: QueryKind, registry: &Registry) -> Context<'a> {
         let internal_registry =
-            if purpose == Purpose::Persistent { registry.clone() } else { Some(Arc::new(MemoryRegistry::default()) as _) };
+            if purpose == QueryKind::Persistent { registry.clone() } else { Some(Arc::new(MemoryRegistry::default()) as _) };
         Context { settings, purpose, stored_before: None, registry: registry.clone(), internal_registry }
     }
 
     pub(crate) fn compiler(&self, schema: &LogicalSchema) -> Compiler<'a> {
         let compiler = Compiler::new(schema, &self.settings.functions);
-        if self.purpose == Purpose::Pull && self.settings.is_on(PULL_INTERPRETER) { compiler.for_pull_query() } else { compiler }
+        if self.purpose == QueryKind::Pull && self.settings.is_on(PULL_INTERPRETER) { compiler.for_pull_query() } else { compiler }
     }
 
     /// The layout of an internal topic or a store for the keys and rows of `schema`.
@@ -88,7 +88,7 @@ impl<'a> Context<'a> {
             schema.columns.iter_mut().filter(|column| column.namespace == Namespace::Key).for_each(|key| key.name = SYNTHETIC_KEY.into());
         }
         let layout = QueryTopic { name: name.to_owned(), schema, key_format, window: key.window, value_format };
-        if self.purpose == Purpose::OneOff {
+        if self.purpose == QueryKind::OneOff {
             // These bytes are never exposed, so use the format that supports the most types.
             return channel(QueryTopic { value_format: FormatSpec::new(Format::Json), ..layout }, &self.internal_registry);
         }
@@ -100,19 +100,19 @@ impl<'a> Context<'a> {
     pub(crate) fn read(&self, name: &str, source: &Arc<Source>, is_joined: bool) -> SqlResult<Step> {
         let is_table = source.kind == SourceKind::Table;
         let from_beginning =
-            self.purpose == Purpose::Pull || (is_table && is_joined) || self.settings.starts_at_beginning().unwrap_or(is_table);
+            self.purpose == QueryKind::Pull || (is_table && is_joined) || self.settings.starts_at_beginning().unwrap_or(is_table);
         let (op, schema) = (Op::Read(Arc::new(self.reading(source, from_beginning)?)), source.query_schema());
         Ok(Step { name: format!("{name}.Source"), op, inputs: Vec::new(), schema, kind: source.kind, key: source.key() })
     }
 
-    pub(crate) fn reading(&self, source: &Arc<Source>, from_beginning: bool) -> SqlResult<Reading> {
+    pub(crate) fn reading(&self, source: &Arc<Source>, from_beginning: bool) -> SqlResult<SourceStep> {
         let time = source.timestamp.as_ref().map(|column| time_column(&source.schema, column)).transpose()?;
         let mut channel = channel(source.layout(), &self.registry)?;
         if !self.settings.is_on(JSON_SCHEMAS) {
             channel.key = channel.key.ignoring_json_schemas(&source.key_format, &Vec::from_iter(source.schema.key().cloned()));
             channel.value = channel.value.ignoring_json_schemas(&source.value_format, &Vec::from_iter(source.schema.value().cloned()));
         }
-        Ok(Reading { source: source.clone(), channel, time, from_beginning, needs_key: false })
+        Ok(SourceStep { source: source.clone(), channel, time, from_beginning, needs_key: false })
     }
 
     /// Keeps the rows of a table in the store `name`, unless they can be computed from one. A
@@ -149,7 +149,7 @@ impl<'a> Context<'a> {
     pub(crate) fn condition(&self, expression: &Expr, clause: &str, schema: &LogicalSchema) -> SqlResult<Expr> {
         let (rewritten, compiler) = (read_times(expression)?, self.compiler(schema));
         // Persistent queries are replanned at each start, so accepted ones must stay valid.
-        if self.purpose != Purpose::Persistent {
+        if self.purpose != QueryKind::Persistent {
             check_times(&rewritten, &compiler)?;
         }
         let in_clause = |mut error: SqlError| {

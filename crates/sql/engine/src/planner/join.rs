@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use ottla_sql_language::ast::{JoinKind, SourceKind};
-use ottla_sql_language::{Column, Name, Place, SqlResult, quoted};
+use ottla_sql_language::{Column, Name, Span, SqlResult, quoted};
 
 use super::context::{Context, ENDLESS, WINDOWED_REPARTITION, term, value_format};
 use super::join_keys::{JoinKey, KeyedJoin, Keying, decide, prefixed};
 use crate::analysis::joins::JoinInfo;
-use crate::analysis::scope::Aliased;
-use crate::analysis::{Analysis, Purpose};
+use crate::analysis::scope::AliasedSource;
+use crate::analysis::{Analysis, QueryKind};
 use crate::source::in_value;
-use crate::step::{How, Joining, Op, Step};
+use crate::step::{JoinStrategy, JoinStep, Op, Step};
 use crate::topics::{Topics, existing};
 use crate::wording::refuse;
 
@@ -19,7 +19,7 @@ use crate::wording::refuse;
 pub(crate) struct Copartitioned {
     /// Aliases and topics.
     sides: [(Name, String); 2],
-    place: Place,
+    place: Span,
 }
 
 impl Copartitioned {
@@ -70,23 +70,23 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
             let sides = [0, index + 1].map(|position| (sources[position].alias.clone(), sources[position].source.topic.clone()));
             joined.copartitioned.push(Copartitioned { sides, place: info.place });
         }
-        if info.within.is_some_and(|within| within.grace.is_none()) && context.purpose != Purpose::OneOff {
+        if info.within.is_some_and(|within| within.grace.is_none()) && context.purpose != QueryKind::OneOff {
             joined.warnings.push(without_grace(info.kind));
         }
-        if info.within.is_some() && info.kind != JoinKind::Inner && context.purpose == Purpose::OneOff {
+        if info.within.is_some() && info.kind != JoinKind::Inner && context.purpose == QueryKind::OneOff {
             joined.warnings.push(NEVER_UNMATCHED.to_owned());
         }
         let is_delayed = keyed.sides[1].as_ref().is_some_and(|keying| keying.format.is_some());
         let is_lookup = left.kind == SourceKind::Stream && right.kind == SourceKind::Table;
-        if is_lookup && is_delayed && context.purpose == Purpose::Persistent && !context.settings.waits_for_inputs() {
-            joined.warnings.push(may_overtake(&sources[index + 1].source.name));
+        if is_lookup && is_delayed && context.purpose == QueryKind::Persistent && !context.settings.waits_for_inputs() {
+            joined.warnings.push(overtake_warning(&sources[index + 1].source.name));
         }
         let table = &sources[index + 1].source;
         let shares_topic = sources.iter().any(|other| other.source.kind == SourceKind::Stream && other.source.topic == table.topic);
-        if is_lookup && shares_topic && context.purpose == Purpose::OneOff {
-            joined.warnings.push(read_once(&table.name));
+        if is_lookup && shares_topic && context.purpose == QueryKind::OneOff {
+            joined.warnings.push(shared_topic_warning(&table.name));
         }
-        let site = Site { analysis, context, info, keyed, name: format!("{prefix}Join"), index };
+        let site = JoinPlanner { analysis, context, info, keyed, name: format!("{prefix}Join"), index };
         joined.step = site.join(left, right)?;
         joined.key = keyed.key.clone();
     }
@@ -107,7 +107,7 @@ fn without_grace(kind: JoinKind) -> String {
 
 /// Builds the warning for a repartitioned table: a task waits for lagging inputs, but not for rows
 /// still being repartitioned.
-fn may_overtake(table: &Name) -> String {
+fn overtake_warning(table: &Name) -> String {
     format!(
         "The table {} goes through an internal topic, because of the format of its key. Rows of the stream can overtake its rows \
          there and then find no match, above all while the query starts. To make them wait, create the query after \
@@ -122,7 +122,7 @@ const NEVER_UNMATCHED: &str = "Without a server, this outer join shows only the 
 
 /// Builds the warning for a table that shares a stream's topic: each topic is read only once, so
 /// the table cannot be loaded first.
-fn read_once(table: &Name) -> String {
+fn shared_topic_warning(table: &Name) -> String {
     format!(
         "The table {} has the topic of a stream that it is joined with. So the join does not see its present rows, but those that \
          it had when each record was written.",
@@ -131,14 +131,14 @@ fn read_once(table: &Name) -> String {
 }
 
 /// Reads a source, rekeys it for its join, and prefixes its columns with its alias.
-fn side(context: &Context<'_>, aliased: &Aliased, name: &str, keying: Option<&Keying>, place: Place) -> SqlResult<Step> {
+fn side(context: &Context<'_>, aliased: &AliasedSource, name: &str, keying: Option<&Keying>, place: Span) -> SqlResult<Step> {
     let step = context.read(&format!("KafkaTopic_{name}"), &aliased.source, true)?;
     let step = context.materialize(rekey(context, step, name, keying, place)?, &format!("KafkaTopic_{name}-Reduce"))?;
     let schema = prefixed(aliased, &step.schema);
     Ok(step.then(format!("PrependAlias{name}"), Op::Rename, schema))
 }
 
-fn rekey(context: &Context<'_>, step: Step, side: &str, keying: Option<&Keying>, place: Place) -> SqlResult<Step> {
+fn rekey(context: &Context<'_>, step: Step, side: &str, keying: Option<&Keying>, place: Span) -> SqlResult<Step> {
     let Some(keying) = keying else { return Ok(step) };
     let format = keying.format.clone().unwrap_or_else(|| step.key.clone());
     if !keying.changes_key && !keying.is_forced && format == step.key {
@@ -172,7 +172,7 @@ fn rekey(context: &Context<'_>, step: Step, side: &str, keying: Option<&Keying>,
     Ok(step)
 }
 
-struct Site<'a> {
+struct JoinPlanner<'a> {
     analysis: &'a Analysis,
     context: &'a Context<'a>,
     info: &'a JoinInfo,
@@ -181,7 +181,7 @@ struct Site<'a> {
     index: usize,
 }
 
-impl Site<'_> {
+impl JoinPlanner<'_> {
     fn join(&self, mut left: Step, mut right: Step) -> SqlResult<Step> {
         let (context, info, name) = (self.context, self.info, &self.name);
         let is_foreign = matches!(self.keyed.key, JoinKey::Foreign);
@@ -213,22 +213,22 @@ impl Site<'_> {
                     context.internal(&format!("KSTREAM-{role}-{number:010}-store"), &side.schema, &key, &value_format(side))
                 };
                 let stores = Box::new([store(this, 2 * self.index, &left)?, store(other, 2 * self.index + 1, &right)?]);
-                let grace = if context.purpose == Purpose::OneOff { Some(ENDLESS) } else { within.grace.map(|grace| grace.millis()) };
+                let grace = if context.purpose == QueryKind::OneOff { Some(ENDLESS) } else { within.grace.map(|grace| grace.millis()) };
                 if [within.before, within.after].iter().chain(&within.grace).any(|length| length.millis() >= ENDLESS) {
                     return refuse(info.place, format!("The lengths of WITHIN must be below {ENDLESS} ms."));
                 }
-                How::Streams { before: within.before.millis(), after: within.after.millis(), grace, stores }
+                JoinStrategy::Streams { before: within.before.millis(), after: within.after.millis(), grace, stores }
             }
             None if kind == SourceKind::Stream => {
                 left = context.repartition(left, name)?;
-                How::StreamTable
+                JoinStrategy::StreamTable
             }
             None if is_foreign => {
-                How::ForeignKey(term(&context.compiler(&left.schema), &self.analysis.scope.flatten(&info.left)?, "Left Join Expression")?)
+                JoinStrategy::ForeignKey(term(&context.compiler(&left.schema), &self.analysis.scope.flatten(&info.left)?, "Left Join Expression")?)
             }
-            None => How::Tables,
+            None => JoinStrategy::Tables,
         };
-        let op = Op::Join(Arc::new(Joining { kind: kind_of_join, is_swapped: info.kind == JoinKind::Right, how, copies_key_to }));
+        let op = Op::Join(Arc::new(JoinStep { kind: kind_of_join, is_swapped: info.kind == JoinKind::Right, how, copies_key_to }));
         Ok(Step { name: name.clone(), op, inputs: vec![left, right], schema, kind, key })
     }
 

@@ -7,8 +7,8 @@ use ottla_sql_language::{Column, LogicalSchema, SqlResult, SqlType};
 
 use super::context::{Context, changes_key, type_of};
 use crate::analysis::joins::JoinInfo;
-use crate::analysis::scope::{Aliased, column_name, without_sources};
-use crate::analysis::{Analysis, Item, Purpose};
+use crate::analysis::scope::{AliasedSource, column_name, without_sources};
+use crate::analysis::{Analysis, SelectEntry, QueryKind};
 use crate::source::KeyFormat;
 use crate::wording::refuse;
 
@@ -45,7 +45,7 @@ pub(crate) struct KeyedJoin {
 
 /// One entry for each join of the analysis.
 pub(crate) fn decide(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Vec<KeyedJoin>> {
-    let mut keys = Keys { analysis, context, joins: Vec::new() };
+    let mut keys = KeyPlanner { analysis, context, joins: Vec::new() };
     for info in &analysis.joins {
         let join = keys.next(info)?;
         keys.joins.push(join);
@@ -54,22 +54,22 @@ pub(crate) fn decide(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Ve
     Ok(keys.joins)
 }
 
-pub(crate) fn prefixed(aliased: &Aliased, schema: &LogicalSchema) -> LogicalSchema {
+pub(crate) fn prefixed(aliased: &AliasedSource, schema: &LogicalSchema) -> LogicalSchema {
     schema.columns.iter().map(|column| Column { name: joined(&aliased.alias, &column.name), ..column.clone() }).collect()
 }
 
-struct Keys<'a> {
+struct KeyPlanner<'a> {
     analysis: &'a Analysis,
     context: &'a Context<'a>,
     joins: Vec<KeyedJoin>,
 }
 
-impl Keys<'_> {
+impl KeyPlanner<'_> {
     fn next(&self, info: &JoinInfo) -> SqlResult<KeyedJoin> {
         let scope = &self.analysis.scope;
         let (first, right, previous) = (scope.first(), &scope.sources[self.joins.len() + 1], self.joins.last());
         let is_foreign = self.verify(info, right)?;
-        let own_key = |aliased: &Aliased| aliased.source.schema.key().cloned().collect::<Vec<_>>();
+        let own_key = |aliased: &AliasedSource| aliased.source.schema.key().cloned().collect::<Vec<_>>();
         let keying = |key: &[Column], by: Expr| Keying {
             changes_key: changes_key(key, std::slice::from_ref(&by)),
             by,
@@ -87,7 +87,7 @@ impl Keys<'_> {
         }
         // An outer join's key is set even where its missing side is NULL. ksqlDB reuses it in the
         // next join, which would yield false matches.
-        let is_optional = self.context.purpose == Purpose::OneOff && self.may_be_missing(info.left_source);
+        let is_optional = self.context.purpose == QueryKind::OneOff && self.may_be_missing(info.left_source);
         if is_optional && scope.sources[..=self.joins.len()].iter().all(|aliased| aliased.source.kind == SourceKind::Table) {
             let advice = "Join on the key of a table that every row has, or make the outer join the last.";
             return refuse(info.condition, format!("Invalid join condition: {} can be NULL after the outer join. {advice}", info.left));
@@ -130,22 +130,22 @@ impl Keys<'_> {
     fn is_selected(&self, column: &Expr) -> bool {
         let ExprKind::Column { source: Some(source), .. } = &column.kind else { return false };
         self.analysis.items.iter().any(|item| match item {
-            Item::All(position, _) => position.is_none() || *position == self.analysis.scope.position(source),
-            Item::Single(expression, _) => expression == column,
-            Item::Fields(_) => false,
+            SelectEntry::All(position, _) => position.is_none() || *position == self.analysis.scope.position(source),
+            SelectEntry::Single(expression, _) => expression == column,
+            SelectEntry::Fields(_) => false,
         })
     }
 
-    fn type_in(&self, aliased: &Aliased, expression: &Expr) -> SqlResult<SqlType> {
+    fn type_in(&self, aliased: &AliasedSource, expression: &Expr) -> SqlResult<SqlType> {
         type_of(&self.context.compiler(&aliased.source.query_schema()), &without_sources(expression)?)
     }
 
     /// Rejects a join that Streams does not support. Returns whether it is a foreign-key join.
-    fn verify(&self, info: &JoinInfo, right: &Aliased) -> SqlResult<bool> {
+    fn verify(&self, info: &JoinInfo, right: &AliasedSource) -> SqlResult<bool> {
         let sources = &self.analysis.scope.sources;
         let left = &sources[info.left_source];
         let left_is_table = sources[..=self.joins.len()].iter().all(|aliased| aliased.source.kind == SourceKind::Table);
-        let is_key = |aliased: &Aliased, side: &Expr| {
+        let is_key = |aliased: &AliasedSource, side: &Expr| {
             !changes_key(&aliased.source.schema.key().cloned().collect::<Vec<_>>(), std::slice::from_ref(side))
         };
         let refuse_kind = |problem: &str| {

@@ -23,7 +23,7 @@ use crate::step::{Op, Step};
 use crate::wording::{commas, placed, plural, refuse};
 
 #[derive(Clone, Copy)]
-pub(crate) struct Target<'a> {
+pub(crate) struct SinkTarget<'a> {
     pub(crate) name: &'a Name,
     /// The columns of the stream that `INSERT INTO` names.
     pub(crate) existing: Option<&'a LogicalSchema>,
@@ -56,7 +56,7 @@ fn key_fields(selects: &[Select], key: &[Expr]) -> Vec<Option<KeyField>> {
     selects.iter().map(field).collect()
 }
 
-pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Target<'_>>) -> SqlResult<Planned> {
+pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<SinkTarget<'_>>) -> SqlResult<Planned> {
     let scope = &analysis.scope;
     let (mut step, join_key, copartitioned, warnings) = if scope.is_join() {
         let joined = join::plan(analysis, context)?;
@@ -170,7 +170,7 @@ fn project(
     mut selects: Vec<Select>,
     analysis: &Analysis,
     context: &Context<'_>,
-    target: Option<Target<'_>>,
+    target: Option<SinkTarget<'_>>,
     join_key: Option<JoinKey>,
 ) -> SqlResult<Step> {
     if target.is_some() && context.settings.is_on(NEW_PLANNER) {

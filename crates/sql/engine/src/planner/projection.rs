@@ -6,12 +6,12 @@ use ottla_sql_functions::Compiler;
 use ottla_sql_language::aliases::joined;
 use ottla_sql_language::ast::{Expr, ExprKind};
 use ottla_sql_language::{
-    Column, LogicalSchema, Name, Namespace, Place, SqlError, SqlResult, SqlType, Value, is_pseudo_column, is_window_bound, quoted,
+    Column, LogicalSchema, Name, Namespace, Span, SqlError, SqlResult, SqlType, Value, is_pseudo_column, is_window_bound, quoted,
 };
 use ottla_wire::internal::SharedSort;
 
 use crate::analysis::scope::column_name;
-use crate::analysis::{Analysis, Item};
+use crate::analysis::{Analysis, SelectEntry};
 use crate::wording::{commas, plural, refuse, series};
 
 /// An alias and an expression over the columns of a step.
@@ -22,7 +22,7 @@ pub(crate) const NO_VALUE: &str = "The projection contains no value columns.";
 pub(crate) const KEY_ADVICE: &str = "Each key column must only be in the projection once. If you intended to copy the key into the value, \
                                      then consider using the AS_VALUE function to indicate which key reference should be copied.";
 
-pub(crate) fn as_it_is(column: &Column) -> Select {
+pub(crate) fn identity_select(column: &Column) -> Select {
     (column.name.clone(), Expr::column(column.name.clone()))
 }
 
@@ -47,14 +47,14 @@ pub(crate) fn selects(analysis: &Analysis, all: &[Name], compiler: &Compiler<'_>
     let mut selects = Vec::new();
     for item in &analysis.items {
         match item {
-            Item::Single(expression, alias) => selects.push((alias.clone(), analysis.scope.flatten(expression)?)),
-            Item::All(position, place) => {
+            SelectEntry::Single(expression, alias) => selects.push((alias.clone(), analysis.scope.flatten(expression)?)),
+            SelectEntry::All(position, place) => {
                 let names = position
                     .filter(|_| analysis.scope.is_join())
                     .map_or_else(|| all.to_vec(), |position| star_of_source(analysis, position));
                 selects.extend(names.into_iter().map(|name| (name.clone(), Expr { place: *place, ..Expr::column(name) })));
             }
-            Item::Fields(base) => {
+            SelectEntry::Fields(base) => {
                 let base = analysis.scope.flatten(base)?;
                 let Some(SqlType::Struct(fields)) = compiler.type_of(&base)? else {
                     let what = match &base.kind {
@@ -130,7 +130,7 @@ pub(crate) fn fits(from: &SqlType, to: &SqlType) -> bool {
 }
 
 /// Rejects duplicate column names. Only non-persistent queries may repeat the key.
-pub(crate) fn check_distinct(schema: &LogicalSchema, is_persistent: bool, place: Place) -> SqlResult<()> {
+pub(crate) fn check_distinct(schema: &LogicalSchema, is_persistent: bool, place: Span) -> SqlResult<()> {
     let mut seen = HashSet::new();
     if let Some(column) = schema.columns.iter().find(|column| !seen.insert((&column.name, &column.namespace))) {
         let part = if column.namespace == Namespace::Key { "key" } else { "value" };

@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 use ottla_sql_functions::{Meter, coerce, resolve_constant};
 use ottla_sql_language::ast::{ComparisonOperator, Expr, ExprKind, LogicalOperator};
 use ottla_sql_language::{
-    Column, Place, Quoting, Row, SqlError, SqlResult, SqlType, Value, WINDOWSTART, is_window_bound, literal_text, quoted,
+    Column, Span, Quoting, Row, SqlError, SqlResult, SqlType, Value, WINDOWSTART, is_window_bound, literal_text, quoted,
 };
 
 use crate::analysis::scope::column_name;
@@ -35,39 +35,39 @@ pub(crate) enum Access {
 
 type Conjunction = Vec<Expr>;
 
-pub(crate) struct Finder<'a> {
+pub(crate) struct AccessPlanner<'a> {
     pub(crate) source: &'a Source,
     pub(crate) context: &'a Context<'a>,
-    pub(crate) place: Place,
+    pub(crate) place: Span,
     /// Tracks the budget used by the condition's constants.
     pub(super) meter: RefCell<Meter>,
 }
 
-enum Constraint {
+enum KeyConstraint {
     Key(Row, Starts),
     Range(ComparisonOperator, Value),
     Nothing,
 }
 
-impl Finder<'_> {
+impl AccessPlanner<'_> {
     pub(crate) fn access(&self, condition: Option<&Expr>) -> SqlResult<Access> {
         let settings = self.context.settings;
         let Some(condition) = condition else { return self.scan_or(self.place, "Missing WHERE clause") };
         let Some(alternatives) = alternatives(condition) else {
             return self.scan_or(condition.place, "The WHERE clause has too many alternatives");
         };
-        if let Some((place, problem)) = alternatives.iter().find_map(|conjunction| self.obstacle(conjunction)) {
+        if let Some((place, problem)) = alternatives.iter().find_map(|conjunction| self.scan_reason(conjunction)) {
             return self.scan_or(place, &problem);
         }
         let mut keys: IndexMap<Row, Starts> = IndexMap::new();
         let mut needs_scan = false;
         for conjunction in &alternatives {
             match self.constraint(conjunction)? {
-                Constraint::Key(key, (first, last)) => {
+                KeyConstraint::Key(key, (first, last)) => {
                     let starts = keys.entry(key).or_insert((first, last));
                     *starts = (starts.0.min(first), starts.1.max(last));
                 }
-                Constraint::Range(operator, value)
+                KeyConstraint::Range(operator, value)
                     if alternatives.len() == 1 && self.source.window.is_none() && settings.is_on(RANGE_SCANS) =>
                 {
                     return Ok(match operator {
@@ -90,7 +90,7 @@ impl Finder<'_> {
         }
     }
 
-    fn scan_or(&self, place: Place, problem: &str) -> SqlResult<Access> {
+    fn scan_or(&self, place: Span, problem: &str) -> SqlResult<Access> {
         if self.context.settings.is_on(TABLE_SCANS) {
             return Ok(Access::Scan);
         }
@@ -111,7 +111,7 @@ impl Finder<'_> {
     }
 
     /// Returns why a conjunction cannot use a key lookup, if it cannot.
-    fn obstacle(&self, conjunction: &Conjunction) -> Option<(Place, String)> {
+    fn scan_reason(&self, conjunction: &Conjunction) -> Option<(Span, String)> {
         let (schema, is_strict) = (&self.source.schema, !self.context.settings.is_on(TABLE_SCANS));
         let key_text = || commas(schema.key());
         let mut seen = Vec::new();
@@ -158,7 +158,7 @@ impl Finder<'_> {
         })
     }
 
-    fn constraint(&self, conjunction: &Conjunction) -> SqlResult<Constraint> {
+    fn constraint(&self, conjunction: &Conjunction) -> SqlResult<KeyConstraint> {
         let schema = &self.source.schema;
         let (mut key, mut range, mut starts) = (vec![None; schema.key().count()], None, ALL_STARTS);
         for term in conjunction {
@@ -168,13 +168,13 @@ impl Finder<'_> {
                 if operator == ComparisonOperator::Equal {
                     key[index].get_or_insert(value);
                 } else if key.len() == 1 && matches!(column.sql_type, SqlType::String | SqlType::Bytes) {
-                    range.get_or_insert(Constraint::Range(operator, value));
+                    range.get_or_insert(KeyConstraint::Range(operator, value));
                 }
             } else if is_window_bound(name) {
                 starts = self.narrow(starts, name, operator, other);
             }
         }
-        Ok(key.into_iter().collect::<Option<Row>>().map(|key| Constraint::Key(key, starts)).or(range).unwrap_or(Constraint::Nothing))
+        Ok(key.into_iter().collect::<Option<Row>>().map(|key| KeyConstraint::Key(key, starts)).or(range).unwrap_or(KeyConstraint::Nothing))
     }
 
     fn key_value(&self, expression: &Expr, column: &Column, term: &Expr) -> SqlResult<Value> {

@@ -14,14 +14,14 @@ use ottla_sql_language::ast::{ComparisonOperator, ExprKind, Query};
 use ottla_sql_language::{Column, LogicalSchema, Name, Row, SqlError, SqlResult, Value, is_window_bound, quoted};
 use ottla_streams::{Entry, Store, StoreReader, StreamsError};
 
-use self::access::{ALL_STARTS, Access, Finder};
+use self::access::{ALL_STARTS, Access, AccessPlanner};
 use crate::analysis::scope::column_name;
-use crate::analysis::{Analysis, Item, Purpose};
+use crate::analysis::{Analysis, SelectEntry, QueryKind};
 use crate::catalog::Catalog;
 use crate::explain::Explanation;
 use crate::persistent::PersistentQuery;
 use crate::planner::context::{Context, term, type_of};
-use crate::planner::projection::{as_it_is, check_distinct, selects};
+use crate::planner::projection::{identity_select, check_distinct, selects};
 use crate::processing_log::{Logger, ProcessingLog};
 use crate::properties::Settings;
 use crate::run::data::{Key, Values};
@@ -54,7 +54,7 @@ impl PullRows {
 }
 
 /// The maximum number of expression nodes in a query that counts as `is_plain`.
-const PLAIN_PARTS: usize = 1000;
+const MAX_PLAIN_NODES: usize = 1000;
 
 /// A planned pull query. Cheap to clone, and reusable until its persistent `query` is replaced.
 #[derive(Clone)]
@@ -89,13 +89,13 @@ struct Shared {
 impl PullQuery {
     pub(crate) fn new(statement: &Query, analysis: &Analysis, catalog: &Catalog, settings: &Settings) -> SqlResult<PullQuery> {
         let source = &analysis.scope.first().source;
-        let context = Context::new(settings, Purpose::Pull, &None);
+        let context = Context::new(settings, QueryKind::Pull, &None);
         let input = source.query_schema();
         let compiler = context.compiler(&input);
         let condition =
             analysis.filter.as_ref().map(|filter| context.condition(&analysis.scope.flatten(filter)?, "WHERE", &input)).transpose()?;
         let mut access =
-            Finder { source, context: &context, place: analysis.place, meter: Default::default() }.access(condition.as_ref())?;
+            AccessPlanner { source, context: &context, place: analysis.place, meter: Default::default() }.access(condition.as_ref())?;
         if let Access::Keys(keys) = &access {
             // Meter the serialized keys: each may repeat a large shared value.
             let mut meter = Meter::default();
@@ -104,7 +104,7 @@ impl PullQuery {
         let filter = condition.map(|condition| term(&compiler, &condition, "Predicate")).transpose()?;
 
         let (schema, selected) =
-            match analysis.items.iter().find_map(|item| if let Item::All(_, place) = item { Some(*place) } else { None }) {
+            match analysis.items.iter().find_map(|item| if let SelectEntry::All(_, place) = item { Some(*place) } else { None }) {
                 Some(place) if analysis.items.len() > 1 => {
                     return refuse(place, "Pull queries only support wildcards in the projects if they are the only expression");
                 }
@@ -113,7 +113,7 @@ impl PullQuery {
                     let schema = &source.schema;
                     let schema: LogicalSchema =
                         schema.key().cloned().chain(bounds).chain(schema.headers().chain(schema.value()).cloned()).collect();
-                    let selected = schema.columns.iter().map(as_it_is).collect();
+                    let selected = schema.columns.iter().map(identity_select).collect();
                     (schema, selected)
                 }
                 None => {
@@ -132,7 +132,7 @@ impl PullQuery {
             .map(|(alias, expression)| Ok((alias.clone(), term(&compiler, expression, "Select")?)))
             .collect::<SqlResult<_>>()?;
 
-        let Some((query, store)) = catalog.maker(&source.name).and_then(|query| Some((query, query.step.store()?))) else {
+        let Some((query, store)) = catalog.creating_query(&source.name).and_then(|query| Some((query, query.step.store()?))) else {
             let (name, advice) = (&source.name, "To derive a queryable table, you can do");
             let problem =
                 format!("The {} table isn't queryable. {advice} 'CREATE TABLE QUERYABLE_{name} AS SELECT * FROM {name}'.", quoted(name));
@@ -147,7 +147,7 @@ impl PullQuery {
         }
         let key_bytes = key_bytes(&access, query, store)?;
         let only_key = only_key(statement, &access, store);
-        let is_plain = are_plain(selects.iter().map(|(_, term)| term).chain(&filter).chain(rows::terms_since_store(&query.step)));
+        let is_plain = are_plain(selects.iter().map(|(_, term)| term).chain(&filter).chain(rows::terms_after_store(&query.step)));
         let typed_store = records::store(store);
         let shared = Arc::new(Shared { query: query.clone(), source: source.clone(), store: store.clone(), typed_store, selects });
         let lookup = Lookup { shared, access, key_bytes, filter };
@@ -221,7 +221,7 @@ fn are_plain<'a>(terms: impl Iterator<Item = &'a Term>) -> bool {
         let picks = matches!(part.kind, Literal(_) | Column { .. } | Dereference { .. });
         let compares =
             matches!(part.kind, Comparison { .. } | Between { .. } | In { .. } | IsNull(_) | IsNotNull(_) | Logical { .. } | Not(_));
-        index < PLAIN_PARTS && (picks || compares)
+        index < MAX_PLAIN_NODES && (picks || compares)
     })
 }
 
@@ -241,14 +241,14 @@ fn only_key(statement: &Query, access: &Access, store: &Channel) -> Option<Value
 /// Serializes the keys for routing. `None` if an external producer, with any partitioner and schema
 /// id, placed them.
 fn key_bytes(access: &Access, query: &PersistentQuery, store: &Channel) -> SqlResult<Option<Vec<Vec<u8>>>> {
-    fn is_placed_by_us(step: &Step) -> bool {
+    fn is_partitioned_by_query(step: &Step) -> bool {
         match &step.op {
             Op::Repartition(_) => true,
             Op::Aggregate(aggregation) if aggregation.repartition.is_some() => true,
-            _ => step.inputs.first().is_some_and(is_placed_by_us),
+            _ => step.inputs.first().is_some_and(is_partitioned_by_query),
         }
     }
-    let (Access::Keys(keys), true) = (access, is_placed_by_us(&query.step)) else { return Ok(None) };
+    let (Access::Keys(keys), true) = (access, is_partitioned_by_query(&query.step)) else { return Ok(None) };
     let topic = query.topic_of(store, "changelog").name;
     let bytes = |key: &Row| store.key.to_bytes(&topic, key).map(Option::unwrap_or_default).map_err(|error| SqlError::new(error.message));
     keys.iter().map(|(key, _)| bytes(key)).collect::<SqlResult<_>>().map(Some)
@@ -285,7 +285,7 @@ impl Lookup {
     }
 
     fn row(&self, (key, stored, timestamp): (Key, Row, i64), deadline: Option<Instant>, log: &Logger) -> Result<Option<Row>, OverBudget> {
-        let Some(mut row) = rows::since_store(&self.shared.query.step, &key, stored, deadline, log)? else { return Ok(None) };
+        let Some(mut row) = rows::apply_after_store(&self.shared.query.step, &key, stored, deadline, log)? else { return Ok(None) };
         row.extend([Value::BigInt(timestamp), Value::Null, Value::Null]);
         key.append_to(&mut row);
         let meter = &mut Meter::until(deadline);

@@ -8,20 +8,20 @@ use ottla_streams::{BoxError, Hopping, Sessions};
 use super::data::{Key, Values};
 use super::flow::{Flow, through};
 use super::records::{self, duration};
-use super::room::{Room, can_grow};
+use super::state_limit::{StateLimit, can_grow};
 use super::rows::or_unwind;
 use crate::processing_log::Logger;
 use crate::step::Aggregation;
 
 #[derive(Clone)]
-struct Folder {
+struct StateUpdater {
     aggregation: Arc<Aggregation>,
     /// `None` if no state can outgrow a record, or none is written to one.
-    room: Option<Arc<Room>>,
+    room: Option<Arc<StateLimit>>,
     log: Logger,
 }
 
-impl Folder {
+impl StateUpdater {
     fn update(&self, key: Option<&Key>, state: &mut Values, row: &Values, adds: bool) -> Result<(), BoxError> {
         let before = self.room.as_ref().map(|_| state.0.clone());
         self.aggregation.update(&mut state.0, &row.0, adds, &self.log)?;
@@ -43,13 +43,13 @@ impl Folder {
     }
 }
 
-pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, room: Option<Arc<Room>>, log: Logger) -> Flow {
+pub(super) fn add(input: Flow, aggregation: &Arc<Aggregation>, room: Option<Arc<StateLimit>>, log: Logger) -> Flow {
     let (mut store, empty) = (records::nullable_store(&aggregation.store, &log), Values(aggregation.empty_state()));
     let may_be_large = aggregation.calls.iter().any(|(_, call)| can_grow(call.state_type()));
     if may_be_large {
         store = store.value_format(records::large_state_format(&aggregation.store, &log));
     }
-    let folder = Folder { aggregation: aggregation.clone(), room: room.filter(|_| may_be_large), log: log.clone() };
+    let folder = StateUpdater { aggregation: aggregation.clone(), room: room.filter(|_| may_be_large), log: log.clone() };
     let update = |adds: bool| {
         let folder = folder.clone();
         move |key: &Option<Key>, state: &mut Values, row: &Values| folder.update(key.as_ref(), state, row, adds)

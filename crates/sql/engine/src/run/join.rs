@@ -11,7 +11,7 @@ use super::records::duration;
 use super::rows::or_unwind;
 use crate::planner::context::ENDLESS;
 use crate::processing_log::Logger;
-use crate::step::{How, Joining, Step};
+use crate::step::{JoinStrategy, JoinStep, Step};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -30,11 +30,11 @@ impl Widths {
     }
 }
 
-pub(super) fn add(step: &Step, joining: &Joining, left: Flow, right: Flow, log: Logger) -> Flow {
+pub(super) fn add(step: &Step, joining: &JoinStep, left: Flow, right: Flow, log: Logger) -> Flow {
     let (name, widths) = (&step.name, Widths(step.inputs[0].width(), step.inputs[1].width()));
     let is_inner = joining.kind == JoinKind::Inner;
     let joined = match (&joining.how, left, right) {
-        (How::ForeignKey(key), Flow::Table(left), Flow::Table(right)) => {
+        (JoinStrategy::ForeignKey(key), Flow::Table(left), Flow::Table(right)) => {
             let key = key.clone();
             let foreign_key = move |row: &Values| {
                 let report = &mut |failure| {
@@ -49,7 +49,7 @@ pub(super) fn add(step: &Step, joining: &Joining, left: Flow, right: Flow, log: 
                 false => left.left_join_by(name, &right, foreign_key, move |a, b| widths.join(Some(a), b)),
             })
         }
-        (How::Streams { before, after, grace, stores }, left, right) => {
+        (JoinStrategy::Streams { before, after, grace, stores }, left, right) => {
             let (left, right) = (formatted(&left.into_stream(), &stores[0], &log), formatted(&right.into_stream(), &stores[1], &log));
             let within = Within::between(duration(*before), duration(*after));
             let within = within.store_names(&stores[0].layout.name, &stores[1].layout.name, &format!("{name}-unmatched-store"));

@@ -4,12 +4,12 @@
 mod aggregate;
 mod capacity;
 pub(crate) mod data;
-mod decoded;
+mod state_cache;
 mod flow;
 mod join;
 mod read;
 pub(crate) mod records;
-pub(crate) mod room;
+pub(crate) mod state_limit;
 pub(crate) mod rows;
 pub(crate) mod shortcut;
 
@@ -22,11 +22,11 @@ use ottla_streams::{Topic, Topology};
 
 use self::data::{Key, Values};
 use self::flow::{Flow, Rows, through};
-use self::room::Room;
+use self::state_limit::StateLimit;
 use self::shortcut::Shortcut;
 use crate::analysis::scope::column_name;
 use crate::processing_log::Logger;
-use crate::step::{How, KeyPart, Op, Sink, Step, Term};
+use crate::step::{JoinStrategy, KeyPart, Op, Sink, Step, Term};
 
 pub(crate) struct Builder<'a> {
     pub(crate) app: &'a Topology,
@@ -38,7 +38,7 @@ pub(crate) struct Builder<'a> {
     /// Whether its stream is the changes of a table.
     pub(crate) is_changelog: bool,
     /// The state size limit. Set only for a persistent aggregation.
-    pub(crate) room: Option<Arc<Room>>,
+    pub(crate) room: Option<Arc<StateLimit>>,
 }
 
 impl Builder<'_> {
@@ -126,7 +126,7 @@ impl Builder<'_> {
             Op::Aggregate(aggregation) => aggregate::add(input(vec![true; width]), aggregation, self.room.clone(), log),
             Op::Join(joining) => {
                 let (left, right) = used.split_at(width);
-                let foreign_key = if let How::ForeignKey(key) = &joining.how { key.code.columns() } else { &[] };
+                let foreign_key = if let JoinStrategy::ForeignKey(key) = &joining.how { key.code.columns() } else { &[] };
                 let is_looked_up = step.kind == SourceKind::Stream && step.inputs[1].kind == SourceKind::Table;
                 let left = self.flow(&step.inputs[0], with(left.to_vec(), [foreign_key]), false);
                 join::add(step, joining, left, self.flow(&step.inputs[1], right[..step.inputs[1].width()].to_vec(), is_looked_up), log)

@@ -8,11 +8,11 @@ use super::flow::Rows;
 use super::records;
 use super::rows::Widening;
 use crate::processing_log::Logger;
-use crate::step::{Reading, TimeColumn};
+use crate::step::{SourceStep, TimeColumn};
 
 /// `stops` says whether a record without a time stops the query. A table that `comes_first` is read
 /// before the other sources.
-pub(super) fn stream(app: &Topology, reading: &Reading, used: &[bool], stops: bool, comes_first: bool, log: &Logger) -> Rows {
+pub(super) fn stream(app: &Topology, reading: &SourceStep, used: &[bool], stops: bool, comes_first: bool, log: &Logger) -> Rows {
     let (source, channel) = (&reading.source, &reading.channel);
     let mut decoded = used.to_vec();
     decoded.resize(source.schema.value().count(), false);
@@ -26,7 +26,7 @@ pub(super) fn stream(app: &Topology, reading: &Reading, used: &[bool], stops: bo
         value.nullable(),
     );
 
-    let clock = reading.time.clone().map(|column| Clock { column, is_table: source.kind == SourceKind::Table });
+    let clock = reading.time.clone().map(|column| TimestampExtractor { column, is_table: source.kind == SourceKind::Table });
     let reads_time = used.get(decoded.len() + source.schema.headers().count()) == Some(&true);
     if comes_first && !reads_time {
         // Tasks process the oldest record first, so timestamp 0 loads the whole table before the
@@ -80,12 +80,12 @@ fn report(cause: &str, row: Option<&Values>, log: &Logger) -> String {
 }
 
 #[derive(Clone)]
-struct Clock {
+struct TimestampExtractor {
     column: TimeColumn,
     is_table: bool,
 }
 
-impl Clock {
+impl TimestampExtractor {
     fn read(&self, key: Option<&Key>, row: Option<&Values>, record: &RecordContext) -> Result<i64, String> {
         match self.column.read(key, row.map_or(&[], |row| &row.0)) {
             // A tombstone must delete its row, and has no other time.
@@ -96,7 +96,7 @@ impl Clock {
 
     /// Returns an extractor that decodes only the timestamp. It logs nothing, because the record is
     /// decoded again later.
-    fn preview(&self, reading: &Reading) -> impl Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + use<> {
+    fn preview(&self, reading: &SourceStep) -> impl Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + use<> {
         let (clock, TimeColumn { in_key, index, .. }) = (self.clone(), &self.column);
         let wanted: Vec<_> = (0..reading.source.schema.value().count()).map(|column| !in_key && column == *index).collect();
         let keys = records::key_format(&reading.channel, None);

@@ -10,7 +10,7 @@ use ottla_sql_language::{Column, Row, Value};
 use ottla_streams::{BoxError, Format, Store, Unavailable, Windowed};
 
 use super::data::{Key, Values};
-use super::{capacity, decoded};
+use super::{capacity, state_cache};
 use crate::processing_log::{IncidentKind, Logger, row_text};
 use crate::step::Channel;
 
@@ -120,7 +120,7 @@ pub(crate) fn large_state_format(channel: &Channel, log: &Logger) -> Format<Valu
     if schema.value().any(|column| capacity::loses_nulls(format, &column.sql_type)) {
         return internal_value_format(channel, log);
     }
-    let values = decoded::remembering(value_format(&channel.value, Some(log)), schema.value().cloned().collect());
+    let values = state_cache::with_cache(value_format(&channel.value, Some(log)), schema.value().cloned().collect());
     within_capacity(values, format, schema.value(), log, |row| &mut row.0)
 }
 

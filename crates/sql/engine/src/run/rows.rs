@@ -212,8 +212,8 @@ impl Aggregation {
 }
 
 /// Applies the steps after the store to a stored row. `None` if it is filtered out.
-pub(crate) fn since_store(step: &Step, key: &Key, stored: Row, deadline: Option<Instant>, log: &Logger) -> Result<Option<Row>, OverBudget> {
-    let (before, meter) = (|stored| since_store(&step.inputs[0], key, stored, deadline, log), &mut Meter::until(deadline));
+pub(crate) fn apply_after_store(step: &Step, key: &Key, stored: Row, deadline: Option<Instant>, log: &Logger) -> Result<Option<Row>, OverBudget> {
+    let (before, meter) = (|stored| apply_after_store(&step.inputs[0], key, stored, deadline, log), &mut Meter::until(deadline));
     match &step.op {
         Op::Aggregate(aggregation) => Ok(Some(aggregation.result(Some(key), stored, key.window))),
         Op::Filter(condition) => before(stored)?.map_or(Ok(None), |row| Ok(holds(condition, &row, meter, log)?.then_some(row))),
@@ -223,15 +223,15 @@ pub(crate) fn since_store(step: &Step, key: &Key, stored: Row, deadline: Option<
     }
 }
 
-/// The expressions that [`since_store`] computes.
-pub(crate) fn terms_since_store(step: &Step) -> Vec<&Term> {
+/// The expressions that [`apply_after_store`] computes.
+pub(crate) fn terms_after_store(step: &Step) -> Vec<&Term> {
     let own = match &step.op {
         Op::Filter(condition) => vec![condition],
         Op::Project(selects) => selects.iter().map(|(_, term)| term).collect(),
         Op::Rename => Vec::new(),
         _ => return Vec::new(),
     };
-    [own, terms_since_store(&step.inputs[0])].concat()
+    [own, terms_after_store(&step.inputs[0])].concat()
 }
 
 /// Unwinds silently on error, for key closures that cannot return one. Streams treats that as a

@@ -6,7 +6,7 @@
 
 use std::cell::RefCell;
 
-use ottla_sql_formats::{Draft, Format as SqlFormat, Serde, Transcript};
+use ottla_sql_formats::{RowBuffer, Format as SqlFormat, Serde, Transcoder};
 use ottla_sql_functions::{Compiled, Meter, OverBudget};
 use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
 use ottla_streams::internal::{Passage, shortcut};
@@ -19,25 +19,25 @@ use crate::source::QueryTopic;
 use crate::step::{Op, Sink, Step, Term, TimeColumn};
 
 thread_local! {
-    static DRAFT: RefCell<Draft> = RefCell::default();
+    static DRAFT: RefCell<RowBuffer> = RefCell::default();
 }
 
-enum Exit {
+enum EarlyExit {
     /// Fall back to the regular operators.
     Declined,
     Failed(BoxError),
 }
 
-impl From<OverBudget> for Exit {
-    fn from(over: OverBudget) -> Exit {
-        Exit::Failed(over.into())
+impl From<OverBudget> for EarlyExit {
+    fn from(over: OverBudget) -> EarlyExit {
+        EarlyExit::Failed(over.into())
     }
 }
 
 pub(crate) struct Shortcut {
     topic: String,
     keys: Keys,
-    values: Transcript,
+    values: Transcoder,
     /// The number of columns in the source's values.
     width: usize,
     time: Option<TimeColumn>,
@@ -55,7 +55,7 @@ struct Keys {
     /// The layout of the keys, if source and sink have the same one.
     shared: Option<Serde>,
     /// Whether a key's values are needed even if its bytes can stay.
-    are_looked_at: bool,
+    needs_decoding: bool,
 }
 
 impl Shortcut {
@@ -87,7 +87,7 @@ impl Shortcut {
                 reader: records::key_format(from, None),
                 writer: records::key_format(to, None),
                 shared: have_same_keys(&from.layout, &to.layout).then(|| from.key.clone()),
-                are_looked_at: widening.is_some() || reading.time.as_ref().is_some_and(|time| time.in_key),
+                needs_decoding: widening.is_some() || reading.time.as_ref().is_some_and(|time| time.in_key),
             },
             values: from.value.transcript(&to.value, &copies, &looked_at)?,
             width,
@@ -110,25 +110,25 @@ impl Shortcut {
             });
             match outcome {
                 Ok(()) => Ok(true),
-                Err(Exit::Declined) => Ok(false),
-                Err(Exit::Failed(error)) => Err(error),
+                Err(EarlyExit::Declined) => Ok(false),
+                Err(EarlyExit::Failed(error)) => Err(error),
             }
         });
     }
 
     #[inline]
-    fn take(&self, passage: &mut Passage<'_>, key_bytes: Option<&[u8]>, value: &[u8], draft: &mut Draft) -> Result<(), Exit> {
+    fn take(&self, passage: &mut Passage<'_>, key_bytes: Option<&[u8]>, value: &[u8], draft: &mut RowBuffer) -> Result<(), EarlyExit> {
         let keeps_key = key_bytes.is_none_or(|bytes| self.keys.shared.as_ref().is_some_and(|serde| serde.is_canonical(bytes)));
-        let key = match keeps_key && !self.keys.are_looked_at {
+        let key = match keeps_key && !self.keys.needs_decoding {
             true => None,
-            false => self.keys.reader.decode(&self.topic, key_bytes).or(Err(Exit::Declined))?,
+            false => self.keys.reader.decode(&self.topic, key_bytes).or(Err(EarlyExit::Declined))?,
         };
         decline_unless(self.values.read(value, draft))?;
         let timestamp = match &self.time {
-            Some(time) => time.read(key.as_ref(), &draft.row).or(Err(Exit::Declined))?,
+            Some(time) => time.read(key.as_ref(), &draft.row).or(Err(EarlyExit::Declined))?,
             None => passage.record().timestamp(),
         };
-        passage.arrive(timestamp).map_err(Exit::Failed)?;
+        passage.arrive(timestamp).map_err(EarlyExit::Failed)?;
         if let Some(widening) = &self.widening {
             widening.apply(key.as_ref(), &mut draft.row, passage.record());
         }
@@ -142,7 +142,7 @@ impl Shortcut {
         }
         self.compute(value, draft)?;
         let encoded = match key.filter(|_| !keeps_key) {
-            Some(key) => self.keys.writer.encode(&self.topic, &key).or(Err(Exit::Declined))?,
+            Some(key) => self.keys.writer.encode(&self.topic, &key).or(Err(EarlyExit::Declined))?,
             None => None,
         };
         let key_bytes = if keeps_key { key_bytes } else { encoded.as_deref() };
@@ -151,7 +151,7 @@ impl Shortcut {
 
     /// Computes the columns that are not copies, and counts all on the meter as the projection does.
     #[inline]
-    fn compute(&self, value: &[u8], draft: &mut Draft) -> Result<(), Exit> {
+    fn compute(&self, value: &[u8], draft: &mut RowBuffer) -> Result<(), EarlyExit> {
         if self.is_prefix {
             draft.computed.extend_from_slice(draft.row.get(self.width..self.selects.len()).unwrap_or_default());
             return Ok(());
@@ -174,8 +174,8 @@ impl Shortcut {
     }
 }
 
-fn decline_unless(is_ordinary: bool) -> Result<(), Exit> {
-    if is_ordinary { Ok(()) } else { Err(Exit::Declined) }
+fn decline_unless(is_ordinary: bool) -> Result<(), EarlyExit> {
+    if is_ordinary { Ok(()) } else { Err(EarlyExit::Declined) }
 }
 
 fn condition_of(step: &Step) -> Option<&Term> {

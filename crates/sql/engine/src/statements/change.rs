@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ottla_sql_language::{Name, Place, SqlType};
+use ottla_sql_language::{Name, Span, SqlType};
 
 use crate::catalog::Catalog;
-use crate::command::Facts;
+use crate::command::InferredSchemas;
 use crate::persistent::PersistentQuery;
 use crate::planner::context::Registry;
 use crate::properties::Settings;
@@ -14,11 +14,11 @@ use crate::source::Source;
 
 /// The inputs from which a statement's catalog change is computed, without I/O.
 #[derive(Clone, Copy)]
-pub(crate) struct Situation<'a> {
+pub(crate) struct StatementEnv<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) settings: &'a Settings,
     pub(crate) overrides: &'a Properties,
-    pub(crate) facts: &'a Facts,
+    pub(crate) facts: &'a InferredSchemas,
     pub(crate) registry: &'a Registry,
     /// The statement as descriptions show it.
     pub(crate) statement: &'a str,
@@ -29,7 +29,7 @@ pub(crate) struct Change {
     pub(crate) message: String,
     pub(crate) warnings: Vec<String>,
     /// The statement has `IF NOT EXISTS`, and the object exists.
-    pub(crate) is_needless: bool,
+    pub(crate) is_no_op: bool,
     /// A source to add or replace.
     pub(crate) put: Option<Arc<Source>>,
     pub(crate) dropped: Option<Arc<Source>>,
@@ -42,7 +42,7 @@ pub(crate) struct Change {
     pub(crate) resumed: Vec<Arc<PersistentQuery>>,
     pub(crate) copartitioned: Vec<crate::planner::Copartitioned>,
     /// The position of the name that the statement refers to.
-    pub(crate) place: Place,
+    pub(crate) place: Span,
 }
 
 /// What a command has done, and what the server must now do to its running queries.
@@ -60,7 +60,7 @@ pub struct Applied {
 }
 
 impl Change {
-    pub(crate) fn saying(message: impl Into<String>) -> Change {
+    pub(crate) fn with_message(message: impl Into<String>) -> Change {
         Change { message: message.into(), ..Change::default() }
     }
 

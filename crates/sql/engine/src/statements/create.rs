@@ -6,18 +6,18 @@ use ottla_sql_formats::{FormatSpec, Part, property};
 use ottla_sql_language::ast::{Constraint, CreateSource, Identifier, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, Namespace, NoTypes, SqlError, SqlResult, is_system_column, parse_type, quoted};
 
-use super::change::{Change, Situation};
+use super::change::{Change, StatementEnv};
 use super::upgrade;
 use super::with_clause::{WithClause, of_part};
-use crate::analysis::Purpose;
-use crate::command::{Facts, SchemaFacts};
+use crate::analysis::QueryKind;
+use crate::command::{InferredSchemas, InferredSchema};
 use crate::persistent::{Identity, PersistentQuery};
 use crate::planner::context::{Context, channel, time_column};
 use crate::properties::{KEY_FORMAT, Settings, VALUE_FORMAT, WRAP_SINGLES};
 use crate::source::Source;
 use crate::wording::{noun, refuse, title};
 
-pub(crate) fn decide(create: &CreateSource, situation: Situation<'_>) -> SqlResult<Change> {
+pub(crate) fn decide(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult<Change> {
     if let Some(needless) = check_name(&create.name, create.kind, create.or_replace, create.if_not_exists, situation)? {
         return Ok(needless);
     }
@@ -26,21 +26,21 @@ pub(crate) fn decide(create: &CreateSource, situation: Situation<'_>) -> SqlResu
     }
     let source = Arc::new(source(create, situation).map_err(|error| error.at(create.name.place))?);
     let mut change =
-        Change { place: create.name.place, put: Some(source.clone()), ..Change::saying(format!("{} created", title(create.kind))) };
+        Change { place: create.name.place, put: Some(source.clone()), ..Change::with_message(format!("{} created", title(create.kind))) };
     if let Some(old) = situation.catalog.metastore.sources.get(&source.name) {
         upgrade::check_source(old, &source)?;
-        if let Some(maker) = situation.catalog.maker(&source.name) {
+        if let Some(creating_query) = situation.catalog.creating_query(&source.name) {
             let message = format!(
                 "Cannot replace {} without a query, because {} writes it. Use CREATE OR REPLACE … AS SELECT.",
-                source.name, maker.id
+                source.name, creating_query.id
             );
             return refuse(create.name.place, message);
         }
     }
     if create.is_source && create.kind == SourceKind::Table {
-        let context = Context::new(situation.settings, Purpose::Persistent, situation.registry);
+        let context = Context::new(situation.settings, QueryKind::Persistent, situation.registry);
         let step = context.materialize(context.read("KsqlTopic", &source, true)?, "KsqlTopic-Reduce")?;
-        let selects: Vec<_> = source.schema.value().chain(source.schema.headers()).map(crate::planner::projection::as_it_is).collect();
+        let selects: Vec<_> = source.schema.value().chain(source.schema.headers()).map(crate::planner::projection::identity_select).collect();
         let step = context.project(step, "Project", source.schema.key().cloned().collect(), &selects)?;
         let id = format!("CST_{}_{}", source.name.to_uppercase(), situation.catalog.next_number);
         change.message = format!("Created query with ID {id}");
@@ -57,7 +57,7 @@ pub(crate) fn check_name(
     kind: SourceKind,
     or_replace: bool,
     if_not_exists: bool,
-    situation: Situation<'_>,
+    situation: StatementEnv<'_>,
 ) -> SqlResult<Option<Change>> {
     let Some(old) = situation.catalog.metastore.sources.get(&name.name) else { return Ok(None) };
     let taken = format!("A {} with the same name already exists", noun(old.kind));
@@ -66,7 +66,7 @@ pub(crate) fn check_name(
         (true, _) => Ok(None),
         (false, true) => {
             let message = format!("Cannot add {} {}: {taken}.", noun(kind), quoted(&name.name));
-            Ok(Some(Change { is_needless: true, warnings: vec![message.clone()], ..Change::saying(message) }))
+            Ok(Some(Change { is_no_op: true, warnings: vec![message.clone()], ..Change::with_message(message) }))
         }
         (false, false) => refuse(name.place, format!("Cannot add {} '{}': {taken}", noun(kind), name.name)),
     }
@@ -108,14 +108,14 @@ pub(crate) fn stated_columns(create: &CreateSource) -> LogicalSchema {
 }
 
 /// Copies the full name of a schema selected by id into the format.
-pub(crate) fn with_registered_name(spec: FormatSpec, facts: Option<&SchemaFacts>) -> FormatSpec {
+pub(crate) fn with_registered_name(spec: FormatSpec, facts: Option<&InferredSchema>) -> FormatSpec {
     match facts.and_then(|facts| facts.full_name.as_deref()) {
         Some(name) => spec.with(property::FULL_SCHEMA_NAME, name),
         None => spec,
     }
 }
 
-fn columns(create: &CreateSource, facts: &Facts) -> SqlResult<LogicalSchema> {
+fn columns(create: &CreateSource, facts: &InferredSchemas) -> SqlResult<LogicalSchema> {
     let stated = stated_columns(create);
     if facts.key.is_none() && facts.value.is_none() {
         return Ok(stated);
@@ -134,7 +134,7 @@ fn columns(create: &CreateSource, facts: &Facts) -> SqlResult<LogicalSchema> {
     Ok(LogicalSchema::new(columns))
 }
 
-fn source(create: &CreateSource, situation: Situation<'_>) -> SqlResult<Source> {
+fn source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult<Source> {
     let (settings, facts) = (situation.settings, situation.facts);
     let with = WithClause::of_create(&create.properties, true)?;
     let (topic, window, timestamp) = (required_topic(create, with)?, with.window()?, with.timestamp()?);

@@ -6,15 +6,15 @@ use ottla_sql_formats::{Format, FormatSpec, Part};
 use ottla_sql_language::ast::{CreateAsSelect, ExprKind, InsertInto, Query, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, SqlError, SqlResult, Value, is_system_column, quoted};
 
-use super::change::{Change, Situation};
+use super::change::{Change, StatementEnv};
 use super::create::{check_name, with_registered_name};
 use super::upgrade;
 use super::with_clause::WithClause;
-use crate::analysis::{Analysis, Purpose};
+use crate::analysis::{Analysis, QueryKind};
 use crate::persistent::{Identity, PersistentQuery};
 use crate::planner::context::{Context, channel, time_column};
 use crate::planner::projection::fits;
-use crate::planner::{self, Planned, Target};
+use crate::planner::{self, Planned, SinkTarget};
 use crate::properties::{TOPIC_PREFIX, WRAP_SINGLES};
 use crate::source::Source;
 use crate::step::{Sink, Step};
@@ -22,7 +22,7 @@ use crate::wording::{commas, placed, refuse};
 
 const RESERVED_IDS: [&str; 4] = ["INSERTQUERY_", "CTAS_", "CSAS_", "CST_"];
 
-pub(crate) fn create(create: &CreateAsSelect, situation: Situation<'_>) -> SqlResult<Change> {
+pub(crate) fn create(create: &CreateAsSelect, situation: StatementEnv<'_>) -> SqlResult<Change> {
     let (name, catalog) = (&create.name.name, situation.catalog);
     if let Some(needless) = check_name(&create.name, create.kind, create.or_replace, create.if_not_exists, situation)? {
         return Ok(needless);
@@ -33,7 +33,7 @@ pub(crate) fn create(create: &CreateAsSelect, situation: Situation<'_>) -> SqlRe
         && !with.has("VALUE_SCHEMA_ID");
     let planned = plan(
         &create.query,
-        Target { name, existing: None, timestamp: with.timestamp()?.as_ref(), loses_nulls },
+        SinkTarget { name, existing: None, timestamp: with.timestamp()?.as_ref(), loses_nulls },
         &format!("CREATE {} AS SELECT", create.kind.keyword()),
         situation,
     )?;
@@ -73,7 +73,7 @@ pub(crate) fn create(create: &CreateAsSelect, situation: Situation<'_>) -> SqlRe
     Ok(Change { put: Some(source), takes_number: writers.is_empty(), place: create.name.place, ..change })
 }
 
-pub(crate) fn insert(insert: &InsertInto, situation: Situation<'_>) -> SqlResult<Change> {
+pub(crate) fn insert(insert: &InsertInto, situation: StatementEnv<'_>) -> SqlResult<Change> {
     let (name, place) = (&insert.target.name, insert.target.place);
     let metastore = &situation.catalog.metastore;
     let Some(target) = metastore.sources.get(name) else {
@@ -92,7 +92,7 @@ pub(crate) fn insert(insert: &InsertInto, situation: Situation<'_>) -> SqlResult
     }
     let planned = plan(
         &insert.query,
-        Target { name, existing: Some(&target.schema), timestamp: None, loses_nulls: false },
+        SinkTarget { name, existing: Some(&target.schema), timestamp: None, loses_nulls: false },
         "INSERT INTO",
         situation,
     )?;
@@ -123,11 +123,11 @@ pub(crate) fn insert(insert: &InsertInto, situation: Situation<'_>) -> SqlResult
     Ok(Change { takes_number, place, ..start(id, true, planned, sink, situation)? })
 }
 
-fn plan(query: &Query, target: Target<'_>, statement: &str, situation: Situation<'_>) -> SqlResult<Planned> {
+fn plan(query: &Query, target: SinkTarget<'_>, statement: &str, situation: StatementEnv<'_>) -> SqlResult<Planned> {
     if query.limit.is_some() {
         return refuse(query.at.0, format!("{statement} statements don't support LIMIT clause."));
     }
-    let analysis = Analysis::of(query, Purpose::Persistent, &situation.catalog.metastore)?;
+    let analysis = Analysis::of(query, QueryKind::Persistent, &situation.catalog.metastore)?;
     if target.existing.is_none() && analysis.scope.sources.iter().any(|aliased| aliased.source.name == *target.name) {
         return refuse(query.from.source.place, format!("Source name '{}' should not be referenced itself.", target.name));
     }
@@ -136,13 +136,13 @@ fn plan(query: &Query, target: Target<'_>, statement: &str, situation: Situation
         let message = format!("Cannot make {} from {dependent}, which is made from it: rows would circle for ever.", target.name);
         return refuse(query.from.source.place, message);
     }
-    let mut context = Context::new(situation.settings, Purpose::Persistent, situation.registry);
-    let replaced = situation.catalog.maker(target.name).filter(|_| target.existing.is_none());
+    let mut context = Context::new(situation.settings, QueryKind::Persistent, situation.registry);
+    let replaced = situation.catalog.creating_query(target.name).filter(|_| target.existing.is_none());
     context.stored_before = replaced.and_then(|query| upgrade::stored_columns(&query.step));
     planner::plan(&analysis, &context, Some(target))
 }
 
-fn start(id: String, is_insert: bool, planned: Planned, sink: Sink, situation: Situation<'_>) -> SqlResult<Change> {
+fn start(id: String, is_insert: bool, planned: Planned, sink: Sink, situation: StatementEnv<'_>) -> SqlResult<Change> {
     let message = format!("Created query with ID {id}");
     let identity = Identity { id, statement: situation.statement, overrides: situation.overrides, is_insert };
     let query = PersistentQuery::new(identity, situation.settings, planned.step, Some(sink))?;
@@ -150,13 +150,13 @@ fn start(id: String, is_insert: bool, planned: Planned, sink: Sink, situation: S
         started: Some(Arc::new(query)),
         warnings: planned.warnings,
         copartitioned: planned.copartitioned,
-        ..Change::saying(message)
+        ..Change::with_message(message)
     })
 }
 
 /// The stream or table that a query makes. Unless the statement says otherwise it has the formats
 /// of its first source.
-fn sink(create: &CreateAsSelect, with: WithClause<'_>, step: &Step, situation: Situation<'_>) -> SqlResult<Source> {
+fn sink(create: &CreateAsSelect, with: WithClause<'_>, step: &Step, situation: StatementEnv<'_>) -> SqlResult<Source> {
     let (name, settings, schema) = (&create.name.name, situation.settings, &step.schema);
     let first =
         situation.catalog.metastore.sources.get(&create.query.from.source.name).ok_or_else(|| SqlError::new("The query has no source."))?;
@@ -204,7 +204,7 @@ fn is_compatible(result: &LogicalSchema, target: &LogicalSchema) -> bool {
 }
 
 /// The id that `WITH (QUERY_ID=…)` gives.
-fn own_id(insert: &InsertInto, situation: Situation<'_>) -> SqlResult<Option<String>> {
+fn own_id(insert: &InsertInto, situation: StatementEnv<'_>) -> SqlResult<Option<String>> {
     let with = WithClause::allowing(&insert.properties, |name| name == "QUERY_ID")?;
     let Some(id) = with.text("QUERY_ID")?.map(str::to_uppercase) else { return Ok(None) };
     let problem = if RESERVED_IDS.iter().any(|prefix| id.starts_with(prefix)) {

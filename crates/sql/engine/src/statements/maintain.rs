@@ -6,7 +6,7 @@ use ottla_sql_language::ast::{Identifier, SourceKind};
 use ottla_sql_language::{Column, SqlResult, SqlType, is_system_column, quoted};
 use ottla_wire::internal::SharedSort;
 
-use super::change::{Change, Situation};
+use super::change::{Change, StatementEnv};
 use crate::catalog::Catalog;
 use crate::persistent::PersistentQuery;
 use crate::planner::context::channel;
@@ -23,7 +23,7 @@ pub(crate) fn drop_source(
     let (metastore, place, name) = (&catalog.metastore, name.place, &name.name);
     let source = match metastore.sources.get(name) {
         Some(source) => source,
-        None if if_exists => return Ok(Change::saying(format!("Source {} does not exist.", quoted(name)))),
+        None if if_exists => return Ok(Change::with_message(format!("Source {} does not exist.", quoted(name)))),
         None => return refuse(place, format!("{} {name} does not exist.{}", title(kind), metastore.did_you_mean(name, Some(kind)))),
     };
     if source.kind != kind {
@@ -61,13 +61,13 @@ pub(crate) fn drop_source(
     let message = format!("Source {} (topic: {}) was dropped.", quoted(name), source.topic);
     Ok(Change {
         dropped: Some(source.clone()),
-        terminated: catalog.maker(name).cloned().into_iter().collect(),
+        terminated: catalog.creating_query(name).cloned().into_iter().collect(),
         place,
-        ..Change::saying(message)
+        ..Change::with_message(message)
     })
 }
 
-pub(crate) fn alter(kind: SourceKind, name: &Identifier, add: &[(Identifier, SqlType)], situation: Situation<'_>) -> SqlResult<Change> {
+pub(crate) fn alter(kind: SourceKind, name: &Identifier, add: &[(Identifier, SqlType)], situation: StatementEnv<'_>) -> SqlResult<Change> {
     let (metastore, place, name) = (&situation.catalog.metastore, name.place, &name.name);
     let Some(old) = metastore.sources.get(name) else {
         return refuse(place, format!("Source {name} does not exist.{}", metastore.did_you_mean(name, Some(kind))));
@@ -101,17 +101,17 @@ pub(crate) fn alter(kind: SourceKind, name: &Identifier, add: &[(Identifier, Sql
         source.value_format.wrapping = None;
     }
     channel(source.layout(), situation.registry).map_err(|error| error.at(place))?;
-    Ok(Change { put: Some(Arc::new(source)), ..Change::saying(format!("{} {name} altered.", title(kind))) })
+    Ok(Change { put: Some(Arc::new(source)), ..Change::with_message(format!("{} {name} altered.", title(kind))) })
 }
 
 pub(crate) fn create_type(name: &Identifier, sql_type: &SqlType, if_not_exists: bool, catalog: &Catalog) -> SqlResult<Change> {
     let (place, name) = (name.place, &name.name);
     match catalog.metastore.types.get(name) {
-        Some(old) if if_not_exists => Ok(Change::saying(format!("{name} is already registered with type {old}"))),
+        Some(old) if if_not_exists => Ok(Change::with_message(format!("{name} is already registered with type {old}"))),
         Some(old) => refuse(place, format!("Cannot register custom type '{name}' since it is already registered with type: {old}")),
         None => {
             let message = format!("Registered custom type with name '{name}' and SQL type {sql_type}");
-            Ok(Change { custom_type: Some((name.clone(), Some(sql_type.clone()))), ..Change::saying(message) })
+            Ok(Change { custom_type: Some((name.clone(), Some(sql_type.clone()))), ..Change::with_message(message) })
         }
     }
 }
@@ -119,8 +119,8 @@ pub(crate) fn create_type(name: &Identifier, sql_type: &SqlType, if_not_exists: 
 pub(crate) fn drop_type(name: &Identifier, if_exists: bool, catalog: &Catalog) -> SqlResult<Change> {
     let (place, name) = (name.place, &name.name);
     match catalog.metastore.types.contains_key(name) {
-        true => Ok(Change { custom_type: Some((name.clone(), None)), ..Change::saying(format!("Dropped type '{name}'")) }),
-        false if if_exists => Ok(Change::saying(format!("Type '{name}' does not exist"))),
+        true => Ok(Change { custom_type: Some((name.clone(), None)), ..Change::with_message(format!("Dropped type '{name}'")) }),
+        false if if_exists => Ok(Change::with_message(format!("Type '{name}' does not exist"))),
         false => refuse(place, format!("Type {name} does not exist.")),
     }
 }
@@ -145,8 +145,8 @@ pub(crate) fn control(control: Control, id: Option<&Identifier>, catalog: &Catal
         Some((_, Some(query))) => vec![query.clone()],
     };
     Ok(match control {
-        Control::Terminate => Change { terminated: queries, ..Change::saying("Query terminated.") },
-        Control::Pause => Change { paused: queries, ..Change::saying("Query paused.") },
-        Control::Resume => Change { resumed: queries, ..Change::saying("Query resumed.") },
+        Control::Terminate => Change { terminated: queries, ..Change::with_message("Query terminated.") },
+        Control::Pause => Change { paused: queries, ..Change::with_message("Query paused.") },
+        Control::Resume => Change { resumed: queries, ..Change::with_message("Query resumed.") },
     })
 }

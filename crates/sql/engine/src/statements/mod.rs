@@ -10,11 +10,11 @@ pub(crate) mod with_clause;
 use ottla_sql_language::ast::{Identifier, Statement};
 use ottla_sql_language::{SqlError, SqlResult, quoted};
 
-use self::change::{Change, Situation};
+use self::change::{Change, StatementEnv};
 use self::maintain::Control;
 use crate::wording::noun;
 
-pub(crate) fn decide(statement: &Statement, situation: Situation<'_>) -> SqlResult<Change> {
+pub(crate) fn decide(statement: &Statement, situation: StatementEnv<'_>) -> SqlResult<Change> {
     let catalog = situation.catalog;
     match statement {
         Statement::CreateSource(source) => create::decide(source, situation).map_err(|error| error.at(source.name.place)),

@@ -4,7 +4,7 @@ use ottla_sql_formats::{Format, FormatSpec};
 use ottla_sql_language::{Column, Name, SqlError, SqlResult, quoted};
 
 use crate::source::Source;
-use crate::step::{Aggregation, Channel, How, Op, Step};
+use crate::step::{Aggregation, Channel, JoinStrategy, Op, Step};
 use crate::wording::commas;
 
 /// A source may only get more columns at the end of its value.
@@ -53,10 +53,10 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
     let (old, new) = (fixed(old), fixed(new));
     let unsupported = match &old.op {
         Op::Join(joining) => Some(match joining.how {
-            How::Streams { .. } => "StreamStreamJoin",
-            How::StreamTable => "StreamTableJoin",
-            How::Tables => "TableTableJoin",
-            How::ForeignKey(_) => "ForeignKeyTableTableJoin",
+            JoinStrategy::Streams { .. } => "StreamStreamJoin",
+            JoinStrategy::StreamTable => "StreamTableJoin",
+            JoinStrategy::Tables => "TableTableJoin",
+            JoinStrategy::ForeignKey(_) => "ForeignKeyTableTableJoin",
         }),
         Op::Aggregate(aggregation) if aggregation.window.is_some() => Some("StreamWindowedAggregate"),
         Op::Aggregate(_) if old.inputs[0].store().is_some() => Some("TableAggregate"),

@@ -3,7 +3,7 @@
 use ottla_sql_formats::{Format, FormatSpec, Part, avro_key_schema_name, parse_delimiter, property};
 use ottla_sql_functions::TimestampFormat;
 use ottla_sql_language::ast::{Properties, Property};
-use ottla_sql_language::{Name, Place, SqlError, SqlResult, Value, literal_text, parse_expression};
+use ottla_sql_language::{Name, Span, SqlError, SqlResult, Value, literal_text, parse_expression};
 
 use crate::analysis::scope::column_name;
 use crate::properties::flag;
@@ -87,7 +87,7 @@ impl<'a> WithClause<'a> {
         self.has("CLEANUP_POLICY")
     }
 
-    pub(crate) fn place(self, name: &str) -> Place {
+    pub(crate) fn place(self, name: &str) -> Span {
         self.get(name).map(|property| property.at.0).unwrap_or_default()
     }
 

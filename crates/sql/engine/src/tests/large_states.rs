@@ -12,7 +12,7 @@ fn rig(query: &str) -> Rig {
 }
 
 #[test]
-fn a_full_group_leaves_out_rows_and_fits_each_of_its_topics() {
+fn group_at_the_record_size_limit_skips_rows() {
     for (with, selected, window) in [
         ("", "MAX(v) m, HISTOGRAM(v) a", ""),
         ("", "COLLECT_LIST(v) a", ""),

@@ -1,6 +1,6 @@
 //! Tests of the engine, from statements to records.
 
-mod inside;
+mod internals;
 mod large_states;
 mod pulls;
 mod queries;

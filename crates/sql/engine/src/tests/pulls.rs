@@ -21,7 +21,7 @@ fn a_pull_query_applies_having_and_the_projection_and_names_its_keys() {
 }
 
 #[test]
-fn a_key_that_another_producer_has_placed_is_sought_in_every_partition() {
+fn externally_partitioned_key_is_looked_up_in_all_partitions() {
     let rig = Rig::with("CREATE SOURCE TABLE t (id STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, FORMAT='DELIMITED');");
     let (mut run, pull) = (rig.start("T"), rig.pull("SELECT * FROM t WHERE id = 'a'"));
     run.send("t a=1 b=2");
@@ -36,7 +36,7 @@ fn a_condition_with_very_many_alternatives_is_a_scan() {
 }
 
 #[test]
-fn a_text_that_is_no_time_is_refused_beside_a_column_of_times() {
+fn comparing_a_time_column_with_an_invalid_string_is_rejected() {
     let rig =
         Rig::with("CREATE SOURCE TABLE t (id STRING PRIMARY KEY, seen TIMESTAMP) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='JSON');");
     let refusal = |rest: &str| {

@@ -11,7 +11,7 @@ const SOURCES: &str = "CREATE STREAM s (k STRING KEY, a INT, b STRING) WITH (KAF
                        CREATE TABLE t (id STRING PRIMARY KEY, c BIGINT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='DELIMITED');";
 
 #[test]
-fn a_bad_record_is_skipped_a_failing_expression_is_null_and_the_log_hears_of_both() {
+fn bad_record_is_skipped_failed_expression_is_null_and_both_are_logged() {
     let mut run = Rig::with(&format!("{SOURCES} CREATE STREAM o AS SELECT k, b, 6 / a AS q FROM s;")).start("O");
     assert_eq!(run.send("s k=2,x k=two,y k=0,z"), ["k=x,3", "k=z,"]);
     let incidents = run.incidents();
@@ -21,7 +21,7 @@ fn a_bad_record_is_skipped_a_failing_expression_is_null_and_the_log_hears_of_bot
 }
 
 #[test]
-fn a_table_with_a_timestamp_column_obeys_tombstones_and_skips_rows_without_a_time() {
+fn table_with_timestamp_column_applies_tombstones_and_skips_invalid_times() {
     let rig = Rig::with(
         "CREATE TABLE t (id STRING PRIMARY KEY, ts BIGINT, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='DELIMITED', TIMESTAMP='ts');
          CREATE TABLE o AS SELECT id, ROWTIME AS seen FROM t;",
@@ -30,7 +30,7 @@ fn a_table_with_a_timestamp_column_obeys_tombstones_and_skips_rows_without_a_tim
 }
 
 #[test]
-fn rows_meet_in_a_join_after_a_new_key_on_several_partitions() {
+fn join_matches_after_rekey_across_partitions() {
     let rig = Rig::with(&format!("{SOURCES} CREATE TABLE o AS SELECT id, SUM(a * c) total FROM s JOIN t ON b = id GROUP BY id;"));
     let mut run = rig.start_on("O", 5);
     run.send("t x=10 y=100");
@@ -52,7 +52,7 @@ fn a_join_can_be_aggregated_in_windows_with_their_bounds() {
 }
 
 #[test]
-fn the_right_key_of_a_foreign_key_join_is_no_key_for_the_next_join() {
+fn right_key_of_a_foreign_key_join_cannot_key_the_next_join() {
     let table = |name: &str| {
         format!("CREATE TABLE {name} (id STRING PRIMARY KEY, f STRING) WITH (KAFKA_TOPIC='{name}', PARTITIONS=1, FORMAT='JSON');")
     };
@@ -97,7 +97,7 @@ fn a_one_off_outer_join_of_streams_warns_that_it_shows_no_unmatched_row() {
 }
 
 #[test]
-fn a_one_off_query_does_not_take_the_key_of_an_outer_join_for_its_missing_side() {
+fn one_off_outer_join_keeps_the_missing_sides_key_null() {
     let table = "CREATE TABLE prices (id STRING PRIMARY KEY, p INT) WITH (KAFKA_TOPIC='prices', PARTITIONS=1, FORMAT='DELIMITED');";
     let (rig, records) = (Rig::with(&format!("{SOURCES} {table}")), ["t k=9", "prices k=5 j=6", "s k=1,x j=2,y"]);
     let from = "FROM s LEFT JOIN t ON s.k = t.id";
@@ -106,7 +106,7 @@ fn a_one_off_query_does_not_take_the_key_of_an_outer_join_for_its_missing_side()
 }
 
 #[test]
-fn a_query_over_the_most_sources_is_planned_and_runs_and_one_more_is_refused() {
+fn max_sources_is_accepted_and_one_more_is_rejected() {
     let tables: String = (0..crate::MAX_SOURCES)
         .map(|n| format!("CREATE TABLE t{n} (id STRING PRIMARY KEY, c INT) WITH (KAFKA_TOPIC='t{n}', PARTITIONS=1, FORMAT='DELIMITED');"))
         .collect();

@@ -9,7 +9,7 @@ const EVENTS: &str = "CREATE STREAM e (k STRING KEY, v INT) WITH (KAFKA_TOPIC='e
 const WINDOW: &str = "WINDOW TUMBLING (SIZE 10 MILLISECONDS, GRACE PERIOD 5 MILLISECONDS)";
 
 #[test]
-fn a_final_result_waits_for_a_later_record_and_is_not_lost_to_a_jump() {
+fn final_result_waits_for_stream_time_and_survives_a_time_jump() {
     let rig = Rig::with(&format!("{EVENTS} CREATE TABLE o AS SELECT k, COUNT(*) n FROM e {WINDOW} GROUP BY k EMIT FINAL;"));
     let mut run = rig.start("O");
     assert!(run.send("e k=1@1 k=1@2").is_empty());
@@ -18,7 +18,7 @@ fn a_final_result_waits_for_a_later_record_and_is_not_lost_to_a_jump() {
 }
 
 #[test]
-fn one_wrong_clock_makes_later_rows_late_but_not_for_a_one_off_query() {
+fn future_timestamp_makes_rows_late_except_in_one_off_queries() {
     let select = format!("SELECT k, COUNT(*) n FROM e {WINDOW} GROUP BY k");
     let (rig, records) = (Rig::with(&format!("{EVENTS} CREATE TABLE o AS {select};")), "e k=1@1 j=1@1000000 k=1@2 k=1@12");
     let mut run = rig.start("O");
@@ -53,7 +53,7 @@ fn a_join_warns_if_the_stream_can_overtake_its_table() {
 }
 
 #[test]
-fn a_foreign_key_that_becomes_null_lets_go_of_its_row() {
+fn null_foreign_key_retracts_the_match() {
     let tables =
         "CREATE TABLE orders (id STRING PRIMARY KEY, buyer STRING, n INT) WITH (KAFKA_TOPIC='orders', PARTITIONS=1, FORMAT='DELIMITED');
                   CREATE TABLE users (uid STRING PRIMARY KEY, name STRING) WITH (KAFKA_TOPIC='users', PARTITIONS=3, FORMAT='DELIMITED');";

@@ -129,7 +129,7 @@ fn has_shortcut(query: &PersistentQuery) -> bool {
 }
 
 #[test]
-fn the_shortcut_does_what_the_operators_do() {
+fn fast_path_matches_the_operators() {
     let (mut seed, mut over_budget) = (0, 0);
     for source in SOURCES {
         let has_key = !source.0.is_empty();
@@ -157,7 +157,7 @@ fn the_shortcut_does_what_the_operators_do() {
 }
 
 #[test]
-fn a_query_that_draws_by_chance_or_does_more_than_map_json_has_no_shortcut() {
+fn only_deterministic_json_mappings_use_the_fast_path() {
     for text in [
         "AS SELECT * FROM i WHERE RANDOM() < 0.5",
         "AS SELECT k, UUID() AS id FROM i",

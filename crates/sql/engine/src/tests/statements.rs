@@ -12,7 +12,7 @@ const S: &str = "CREATE STREAM s (k STRING KEY, a INT, b STRING) WITH (KAFKA_TOP
                  CREATE TABLE t (id STRING PRIMARY KEY, c INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, VALUE_FORMAT='JSON');";
 
 #[test]
-fn a_wrong_statement_is_refused_at_its_word_and_changes_nothing() {
+fn invalid_statement_reports_its_position_and_changes_nothing() {
     let mut rig = Rig::with(S);
     let state =
         |rig: &Rig| (rig.topics.all(), rig.registry.subjects("").unwrap(), rig.engine.sources().count(), rig.engine.queries().count());
@@ -136,7 +136,7 @@ fn a_stored_command_keeps_its_names_and_bytes() {
 }
 
 #[test]
-fn a_rehearsal_sees_its_own_topics_and_schemas_and_leaves_none() {
+fn dry_run_sees_its_own_topics_and_schemas_but_creates_none() {
     let rig = Rig::with(S);
     let (mut engine, sandbox) = (rig.engine.clone(), Sandbox::over(&rig.topics));
     for text in [
@@ -144,7 +144,7 @@ fn a_rehearsal_sees_its_own_topics_and_schemas_and_leaves_none() {
         "CREATE STREAM p WITH (KAFKA_TOPIC='O', VALUE_FORMAT='AVRO');",
         "DROP TABLE t DELETE TOPIC;",
     ] {
-        engine.rehearse(&engine.parse(text).unwrap(), text, &Properties::new(), &sandbox).unwrap();
+        engine.dry_run(&engine.parse(text).unwrap(), text, &Properties::new(), &sandbox).unwrap();
     }
     assert_eq!(engine.source("P").unwrap().schema.to_string(), "`A` INTEGER");
     assert_eq!(
@@ -154,13 +154,13 @@ fn a_rehearsal_sees_its_own_topics_and_schemas_and_leaves_none() {
 }
 
 #[test]
-fn a_rehearsal_inserts_into_a_source_that_it_has_created() {
+fn dry_run_can_insert_into_a_source_it_created() {
     for format in ["AVRO", "JSON_SR", "PROTOBUF"] {
         let rig = Rig::with("");
         let (mut engine, sandbox) = (rig.engine.clone(), Sandbox::over(&rig.topics));
         for name in ["a", "b"] {
             let text = format!("CREATE STREAM {name} (k INT KEY, v INT) WITH (KAFKA_TOPIC='{name}', PARTITIONS=1, FORMAT='{format}');");
-            engine.rehearse(&engine.parse(&text).unwrap(), &text, &Properties::new(), &sandbox).unwrap();
+            engine.dry_run(&engine.parse(&text).unwrap(), &text, &Properties::new(), &sandbox).unwrap();
         }
         let Ok(Statement::InsertValues(insert)) = engine.parse("INSERT INTO a VALUES (1, 2);") else { panic!("it is an INSERT") };
         assert_eq!(engine.insert_values(&insert, &Properties::new(), 0).err().map(|error| error.message), None, "{format}");
@@ -216,7 +216,7 @@ fn an_upgrade_is_refused_if_the_registry_refuses_the_schema_of_its_store() {
 }
 
 #[test]
-fn a_property_is_obeyed_or_refused_by_name() {
+fn property_is_applied_or_rejected_by_name() {
     for (name, value) in
         [("auto.offset.reset", "earliest"), ("ksql.streams.commit.interval.ms", "10"), ("ksql.functions.collect_list.limit", "3")]
     {

@@ -15,11 +15,11 @@ use ottla_serdes::internal::{Framed, Part, SchemaId};
 use ottla_sql_language::{Column, SqlError, SqlResult, SqlType, is_system_column};
 
 pub use self::omissions::Omissions;
-pub use self::projection::{Interest, Projection, Surprise};
+pub use self::projection::{UsedFields, Projection, SchemaDrift};
 pub use self::sample::{Sample, is_blank};
 pub use self::shape::{Kind, Member, Mixture};
 use crate::format::{Format, FormatSpec, property};
-use crate::registered::Physical;
+use crate::registered::SchemaCodec;
 use crate::registry::{SchemaRegistry, StoredSchema, subject};
 use crate::schemas::columns_of;
 
@@ -44,7 +44,7 @@ impl Guess {
     }
 
     /// Whether the record is an outlier, which is skipped and must not change the inferred schema.
-    pub fn is_odd(&self, bytes: &[u8]) -> bool {
+    pub fn is_outlier(&self, bytes: &[u8]) -> bool {
         match &self.members[..] {
             _ if self.spec.format.uses_registry() => sample::frame(self.part, bytes).is_none(),
             _ if self.is_of_objects() => !matches!(sample::document(self.part, bytes), Some(Json::Object(_))),
@@ -87,7 +87,7 @@ pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>
         }
         // The latest schema has the columns that newer records will have. Only the record itself
         // tells which message of a Protobuf file it is.
-        let message = written.as_ref().zip(frames.last()).and_then(|(stored, frame)| Physical::message_of(stored, frame));
+        let message = written.as_ref().zip(frames.last()).and_then(|(stored, frame)| SchemaCodec::message_of(stored, frame));
         let newer = latest.filter(|latest| match &written {
             Some(written) => written.schema.schema_type == latest.schema.schema_type,
             None => sample.is_empty(),
@@ -109,9 +109,9 @@ pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>
 
 /// Whether this is an Avro schema that cannot fully decode any of its sampled records.
 fn reads_none(stored: &StoredSchema, id: SchemaId, frames: &[Framed<'_>]) -> bool {
-    let options = Options { refuses_leftovers: true, ..Options::default() };
-    let fails = |physical: Physical| frames.iter().filter(|frame| frame.id == id).all(|frame| physical.read(frame.data()).is_err());
-    stored.schema.schema_type == SchemaType::Avro && Physical::at(stored, &[], options).is_ok_and(fails)
+    let options = Options { rejects_trailing_bytes: true, ..Options::default() };
+    let fails = |physical: SchemaCodec| frames.iter().filter(|frame| frame.id == id).all(|frame| physical.read(frame.data()).is_err());
+    stored.schema.schema_type == SchemaType::Avro && SchemaCodec::at(stored, &[], options).is_ok_and(fails)
 }
 
 fn from_schema(stored: &StoredSchema, message: Option<String>, part: Part) -> SqlResult<Guess> {

@@ -8,7 +8,7 @@ use ottla_sql_language::{Column, Field, Namespace, SqlType};
 
 use super::from_schema;
 use crate::format::{Format, FormatSpec};
-use crate::registered::Physical;
+use crate::registered::SchemaCodec;
 use crate::registry::{SchemaRegistry, subject};
 
 /// Limits on the schemas compared per topic, and on the differences reported.
@@ -43,7 +43,7 @@ impl Omissions {
             return None;
         }
         let stored = registry.schema(frame.id, Some(&subject(topic, part))).ok()??;
-        let own = from_schema(&stored, Physical::message_of(&stored, &frame), part).ok()?;
+        let own = from_schema(&stored, SchemaCodec::message_of(&stored, &frame), part).ok()?;
         let namespace = if is_key { Namespace::Key } else { Namespace::Value };
         let whole = |columns: &[Column]| {
             let of_part = columns.iter().filter(|column| column.namespace == namespace);

@@ -1,6 +1,6 @@
 //! Decodes only the needed columns of inferred JSON, without a tree. The rest is only validated.
 //!
-//! Invariant: a record that would change a needed field's type yields a [`Surprise`].
+//! Invariant: a record that would change a needed field's type yields a [`SchemaDrift`].
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -19,12 +19,12 @@ use crate::json::{as_json, exact_double, skip};
 use crate::layout::java_map;
 
 /// The number of short strings that are interned to save allocations.
-const KEPT_TEXTS: usize = 1 << 10;
+const INTERNED_STRINGS: usize = 1 << 10;
 const MAX_KEPT_BYTES: usize = 24;
 
 /// The columns and fields that a query references, in upper case.
 #[derive(Clone, Debug, Default)]
-pub struct Interest {
+pub struct UsedFields {
     pub names: BTreeSet<String>,
     /// The structs that are used only through named fields.
     pub opened: BTreeSet<String>,
@@ -32,7 +32,7 @@ pub struct Interest {
     pub has_star: bool,
 }
 
-impl Interest {
+impl UsedFields {
     pub fn names(&self, name: &str) -> bool {
         match name.is_ascii() {
             true => self.names.iter().any(|own| own.eq_ignore_ascii_case(name)),
@@ -43,7 +43,7 @@ impl Interest {
 
 /// How a record deviates from the inferred schema, in the fields that the query uses.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Surprise {
+pub struct SchemaDrift {
     /// Describes a value that does not fit its type. The row is then invalid.
     pub misfit: Option<String>,
     /// A member that the columns leave out.
@@ -52,7 +52,7 @@ pub struct Surprise {
     pub has_number: bool,
 }
 
-impl Surprise {
+impl SchemaDrift {
     pub fn is_none(&self) -> bool {
         self.misfit.is_none() && self.member.is_none() && !self.has_number
     }
@@ -89,15 +89,15 @@ struct Fields {
 }
 
 struct Context {
-    interest: Interest,
+    interest: UsedFields,
     is_time: fn(&str) -> bool,
     texts: Vec<Option<Arc<str>>>,
-    surprise: Surprise,
+    surprise: SchemaDrift,
 }
 
 impl Projection {
     /// `guess` has the format JSON, and `used` has an entry for each of its columns.
-    pub fn new(guess: &Guess, used: &[bool], interest: &Interest, is_time: fn(&str) -> bool) -> Projection {
+    pub fn new(guess: &Guess, used: &[bool], interest: &UsedFields, is_time: fn(&str) -> bool) -> Projection {
         let node = |place: usize| {
             let name = &guess.columns[place].name;
             used[place].then(|| Node::new(&guess.members[place].kind, is_opened(name, interest) && !interest.has_star, interest))
@@ -106,12 +106,12 @@ impl Projection {
             true => Root::Bare(guess.columns[0].name.to_string(), node(0)),
             false => Root::Columns(Fields::new(&guess.members, interest.has_star, |place, _| node(place))),
         };
-        let context = Context { interest: interest.clone(), is_time, texts: vec![None; KEPT_TEXTS], surprise: Surprise::default() };
+        let context = Context { interest: interest.clone(), is_time, texts: vec![None; INTERNED_STRINGS], surprise: SchemaDrift::default() };
         Projection { part: guess.part, root, wanted: (0..used.len()).filter(|place| used[*place]).collect(), context }
     }
 
     /// Fills the needed columns of `row`, which has a slot for every column.
-    pub fn read(&mut self, bytes: &[u8], row: &mut [Value]) -> Result<Surprise, RecordError> {
+    pub fn read(&mut self, bytes: &[u8], row: &mut [Value]) -> Result<SchemaDrift, RecordError> {
         self.wanted.iter().for_each(|place| row[*place] = Value::Null);
         let outcome = self.read_root(bytes, row);
         let surprise = std::mem::take(&mut self.context.surprise);
@@ -141,7 +141,7 @@ impl Projection {
     }
 }
 
-fn is_opened(name: &str, interest: &Interest) -> bool {
+fn is_opened(name: &str, interest: &UsedFields) -> bool {
     interest.opened.contains(&name.to_uppercase())
 }
 
@@ -185,7 +185,7 @@ impl Fields {
 
 impl Node {
     /// A struct that `is_in_parts` gets only the fields that the query names.
-    fn new(kind: &Kind, is_in_parts: bool, interest: &Interest) -> Node {
+    fn new(kind: &Kind, is_in_parts: bool, interest: &UsedFields) -> Node {
         match kind {
             Kind::Array(item) => Node::Array(Node::new(item, false, interest).into()),
             Kind::Map(value) => Node::Map(Node::new(value, false, interest).into()),
@@ -264,7 +264,7 @@ impl Context {
             return text.into();
         }
         let hash = text.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-        match &mut self.texts[hash % KEPT_TEXTS] {
+        match &mut self.texts[hash % INTERNED_STRINGS] {
             Some(kept) if **kept == *text => Value::String(Arc::clone(kept)),
             other => Value::String(Arc::clone(other.insert(text.into()))),
         }

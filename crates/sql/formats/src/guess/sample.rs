@@ -17,11 +17,11 @@ const MAX_INNER_FIELDS: usize = 100_000;
 /// The number of recent records with a schema id that are kept.
 const MAX_FRAMES: usize = 32;
 /// Up to one in this many records may be an outlier.
-const ODD_SHARE: u64 = 20;
+const OUTLIER_RATIO: u64 = 20;
 
 pub struct Sample {
     pub(super) part: Part,
-    pub(super) counts: Counts,
+    pub(super) counts: RecordCounts,
     pub(super) frames: VecDeque<Vec<u8>>,
     shape: Shape,
     rules: Rules,
@@ -30,7 +30,7 @@ pub struct Sample {
 }
 
 #[derive(Default)]
-pub(super) struct Counts {
+pub(super) struct RecordCounts {
     pub(super) all: u64,
     pub(super) framed: u64,
     pub(super) of_eight_bytes: u64,
@@ -48,7 +48,7 @@ impl Sample {
     /// `is_time` recognizes strings that are timestamps.
     pub fn new(part: Part, is_time: fn(&str) -> bool) -> Sample {
         let rules = Rules { is_time, room: MAX_INNER_FIELDS };
-        Sample { part, counts: Counts::default(), frames: VecDeque::new(), shape: Shape::default(), rules, first_line: None }
+        Sample { part, counts: RecordCounts::default(), frames: VecDeque::new(), shape: Shape::default(), rules, first_line: None }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -113,7 +113,7 @@ impl Sample {
     }
 
     fn is_usual(&self, count: u64) -> bool {
-        (self.counts.all - count) * ODD_SHARE <= self.counts.all
+        (self.counts.all - count) * OUTLIER_RATIO <= self.counts.all
     }
 
     pub(super) fn guess_without_schema(&self) -> Guess {

@@ -3,7 +3,7 @@
 mod cursor;
 mod read;
 mod scan;
-mod transcript;
+mod transcode;
 mod write;
 
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use ottla_sql_language::{Column, Field, Row, Value};
 pub(crate) use self::cursor::skip;
 use self::read::Reader;
 pub(crate) use self::read::{as_json, exact_double};
-use self::scan::{Scanner, Want};
-pub use self::transcript::{Draft, Transcript};
+use self::scan::{Scanner, FieldUse};
+pub use self::transcode::{RowBuffer, Transcoder};
 use crate::error::RecordError;
 use crate::format::FormatSpec;
 use crate::layout::{Input, Layout};
@@ -58,7 +58,7 @@ pub(crate) fn document(text: &str, is_strict: bool) -> Result<json::Json<'_>, Re
 }
 
 /// Returns the first JSON value of a record with trailing bytes, such as a key's window.
-pub(crate) fn first_of_more(bytes: &[u8]) -> Option<String> {
+pub(crate) fn leading_value(bytes: &[u8]) -> Option<String> {
     let text = leading_text(bytes, |text| document(text, false).is_ok()).ok()?;
     let mut parser = Parser::new(&text, DIALECT);
     parser.first().ok()?;
@@ -67,10 +67,10 @@ pub(crate) fn first_of_more(bytes: &[u8]) -> Option<String> {
 }
 
 impl Json {
-    /// See [`Serde::transcript`](crate::Serde::transcript).
-    pub(crate) fn transcript(&self, to: &Json, copies: &[Option<usize>], looked_at: &[bool]) -> Option<Transcript> {
+    /// See [`Serde::transcode`](crate::Serde::transcript).
+    pub(crate) fn transcript(&self, to: &Json, copies: &[Option<usize>], looked_at: &[bool]) -> Option<Transcoder> {
         let scanner = self.scanner.clone().filter(|_| !to.is_unwrapped)?;
-        Transcript::new(scanner, (&self.fields, &to.fields), copies, looked_at)
+        Transcoder::new(scanner, (&self.fields, &to.fields), copies, looked_at)
     }
 
     /// The fast path for [`Json::read_tree`]. `None` means fall back to it.
@@ -78,7 +78,7 @@ impl Json {
         let scanner = self.scanner.as_ref()?;
         let mut row = Row::with_capacity(self.fields.len());
         row.resize_with(self.fields.len(), Value::default);
-        let want = |place| if input.uses(place) { Want::Value } else { Want::Check };
+        let want = |place| if input.uses(place) { FieldUse::Value } else { FieldUse::Check };
         scanner.read(input.bytes, &mut row, want, |_, _| {}).map(|()| row)
     }
 

@@ -13,35 +13,35 @@ use crate::decimals;
 use crate::layout::{from_base64, java_map, time};
 
 /// Up to this many (field, member) pairs, a linear search beats hashing.
-const FEW_PAIRS: usize = 1_024;
+const MAX_LINEAR_PAIRS: usize = 1_024;
 
-pub(super) struct Unfit {
+pub(super) struct TypeMismatch {
     reason: String,
     path: String,
 }
 
-impl Unfit {
+impl TypeMismatch {
     #[cold]
-    fn inside(mut self, step: fmt::Arguments<'_>) -> Unfit {
+    fn inside(mut self, step: fmt::Arguments<'_>) -> TypeMismatch {
         self.path = format!("{step}{}", self.path);
         self
     }
 }
 
-impl From<String> for Unfit {
-    fn from(reason: String) -> Unfit {
-        Unfit { reason, path: String::new() }
+impl From<String> for TypeMismatch {
+    fn from(reason: String) -> TypeMismatch {
+        TypeMismatch { reason, path: String::new() }
     }
 }
 
-impl Display for Unfit {
+impl Display for TypeMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, path: ${}", self.reason, self.path)
     }
 }
 
 #[cold]
-pub(super) fn mismatch(node: &Json<'_>, required: &dyn Display) -> Unfit {
+pub(super) fn mismatch(node: &Json<'_>, required: &dyn Display) -> TypeMismatch {
     let class = match node {
         Json::Null => "NullNode",
         Json::Bool(_) => "BooleanNode",
@@ -58,12 +58,12 @@ pub(super) fn mismatch(node: &Json<'_>, required: &dyn Display) -> Unfit {
 }
 
 #[cold]
-fn not_coerced(sql_type: &SqlType) -> Unfit {
+fn not_coerced(sql_type: &SqlType) -> TypeMismatch {
     format!("Can't coerce string to type. targetType: {}", sql_type.base_name()).into()
 }
 
 #[cold]
-fn inexact(text: &str, sql_type: &SqlType) -> Unfit {
+fn inexact(text: &str, sql_type: &SqlType) -> TypeMismatch {
     format!("{text} does not fit the guessed type {sql_type}").into()
 }
 
@@ -85,7 +85,7 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Converts a value. Unless `is_used`, it is only validated.
-    pub(super) fn value(self, node: &Json<'_>, sql_type: &SqlType, is_used: bool) -> Result<Value, Unfit> {
+    pub(super) fn value(self, node: &Json<'_>, sql_type: &SqlType, is_used: bool) -> Result<Value, TypeMismatch> {
         Ok(match (sql_type, node) {
             (_, Json::Null) => Value::Null,
             (SqlType::String, _) if !is_used => Value::Null,
@@ -152,7 +152,7 @@ impl Reader {
     }
 
     /// Like Java, truncates the fraction and keeps the low 64 bits.
-    fn integer(self, node: &Json<'_>, sql_type: &SqlType) -> Result<i64, Unfit> {
+    fn integer(self, node: &Json<'_>, sql_type: &SqlType) -> Result<i64, TypeMismatch> {
         let text = match node {
             Json::Number(text) => text,
             Json::String(text) => return text.parse().map_err(|_| not_coerced(sql_type)),
@@ -168,11 +168,11 @@ impl Reader {
     }
 
     /// A field takes the last member of its name, or else the last one that has its name in upper case.
-    pub(super) fn fields(self, members: &Members<'_>, fields: &[Field], uses: &dyn Fn(usize) -> bool) -> Result<Vec<Value>, Unfit> {
+    pub(super) fn fields(self, members: &Members<'_>, fields: &[Field], uses: &dyn Fn(usize) -> bool) -> Result<Vec<Value>, TypeMismatch> {
         // In an inferred schema each spelling of a name has its own field, which alone matches it.
         let spelled: Vec<&str> = fields.iter().map(|field| &*field.name).filter(|name| self.is_strict && upper(name) != *name).collect();
         let is_free = |own: &str| !spelled.contains(&own);
-        let index = (members.len().saturating_mul(fields.len()) > FEW_PAIRS).then(|| {
+        let index = (members.len().saturating_mul(fields.len()) > MAX_LINEAR_PAIRS).then(|| {
             let upper = members.iter().filter(|(name, _)| is_free(name)).map(|(name, node)| (upper(name), node));
             upper.chain(members.iter().map(|(name, node)| (Cow::Borrowed(&**name), node))).collect::<HashMap<_, _>>()
         });

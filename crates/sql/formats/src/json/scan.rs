@@ -14,7 +14,7 @@ use super::cursor::Cursor;
 use super::read::Reader;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Want {
+pub(super) enum FieldUse {
     /// Only type-check the member.
     Check,
     /// Copy the bytes of a simple value, and decode any other.
@@ -79,14 +79,14 @@ impl Scanner {
         &self,
         bytes: &[u8],
         row: &mut [Value],
-        want: impl Fn(usize) -> Want,
+        want: impl Fn(usize) -> FieldUse,
         mut plain: impl FnMut(usize, Range<usize>),
     ) -> Option<()> {
         let mut cursor = Cursor::new(str::from_utf8(bytes).ok()?);
         if !cursor.sign(b'{') {
             return None;
         }
-        let mut order = Order::default();
+        let mut order = SeenFields::default();
         let mut is_closed = cursor.word("}");
         while !is_closed {
             if let Some(place) = self.next_field(&mut cursor, order.expected)? {
@@ -138,7 +138,7 @@ impl Scanner {
 }
 
 #[derive(Default)]
-struct Order {
+struct SeenFields {
     /// The index after the last field seen.
     expected: usize,
     /// No field from this index on has been seen.
@@ -147,7 +147,7 @@ struct Order {
     seen: u128,
 }
 
-impl Order {
+impl SeenFields {
     /// Marks a field as seen. Returns `None` if it may be a duplicate.
     #[inline(always)]
     fn note(&mut self, place: usize) -> Option<()> {
@@ -155,15 +155,15 @@ impl Order {
         if place < self.untouched && self.seen & bit != 0 {
             return None;
         }
-        *self = Order { expected: place + 1, untouched: self.untouched.max(place + 1), seen: self.seen | bit };
+        *self = SeenFields { expected: place + 1, untouched: self.untouched.max(place + 1), seen: self.seen | bit };
         Some(())
     }
 }
 
 #[inline(always)]
-fn read_plain(cursor: &mut Cursor<'_>, sql_type: &SqlType, want: Want, value: &mut Value) -> Option<()> {
+fn read_plain(cursor: &mut Cursor<'_>, sql_type: &SqlType, want: FieldUse, value: &mut Value) -> Option<()> {
     // Like the tree parser, leave a check-only field NULL only if that saves an allocation.
-    let (makes_text, makes_other) = (want == Want::Value, want != Want::Copy);
+    let (makes_text, makes_other) = (want == FieldUse::Value, want != FieldUse::Copy);
     match sql_type {
         SqlType::String => set(value, makes_text, cursor.plain_text()?, |text| Value::String(Arc::from(text))),
         SqlType::Integer => set(value, makes_other, cursor.plain_integer()?, Value::Integer),
@@ -184,7 +184,7 @@ fn set<T>(value: &mut Value, is_wanted: bool, found: T, make: impl FnOnce(T) -> 
 
 /// It takes a copy of the cursor, so that the caller's can stay in registers.
 #[inline(never)]
-fn read_other<'a>(mut cursor: Cursor<'a>, sql_type: &SqlType, want: Want, value: &mut Value) -> Option<Cursor<'a>> {
-    *value = Reader { is_strict: false }.value(&cursor.value()?, sql_type, want != Want::Check).ok()?;
+fn read_other<'a>(mut cursor: Cursor<'a>, sql_type: &SqlType, want: FieldUse, value: &mut Value) -> Option<Cursor<'a>> {
+    *value = Reader { is_strict: false }.value(&cursor.value()?, sql_type, want != FieldUse::Check).ok()?;
     Some(cursor)
 }

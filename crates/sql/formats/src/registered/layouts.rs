@@ -10,27 +10,27 @@ use ottla_serdes::internal::{Cache, Framed, Part, SchemaId, SchemaText, Writers}
 use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
 use ottla_wire::internal::sync::RwLock;
 
-use super::own::{is_bare_message, message_name, options_of, own_schema, root_type, unregistered_schema};
-use super::physical::Physical;
-use super::reading::Reading;
-use super::writing::Writing;
+use super::from_columns::{is_bare_message, message_name, options_of, own_schema, root_type, unregistered_schema};
+use super::physical::SchemaCodec;
+use super::reading::ReadPlan;
+use super::writing::WritePlan;
 use crate::error::{Fault, RecordError, RegistryError};
 use crate::format::{Format, FormatSpec};
-use crate::json::{Json, first_of_more};
+use crate::json::{Json, leading_value};
 use crate::layout::{Input, Layout};
 use crate::registry::{SchemaRegistry, StoredSchema, subject};
 
 /// Reads the records of one schema or message into the columns.
-struct Source {
-    physical: Physical,
-    reading: Reading,
+struct RowReader {
+    physical: SchemaCodec,
+    reading: ReadPlan,
     is_unwrapped: bool,
 }
 
-impl Source {
-    fn new(physical: Physical, root: &SqlType, is_unwrapped: bool, is_own_avro: bool) -> Result<Source, RecordError> {
+impl RowReader {
+    fn new(physical: SchemaCodec, root: &SqlType, is_unwrapped: bool, is_own_avro: bool) -> Result<RowReader, RecordError> {
         let schema = physical.schema().ok_or_else(|| RecordError::setup("The schema allows values of every type"))?;
-        Ok(Source { reading: Reading::new(root, schema, is_own_avro, ""), physical, is_unwrapped })
+        Ok(RowReader { reading: ReadPlan::new(root, schema, is_own_avro, ""), physical, is_unwrapped })
     }
 
     fn read(&self, data: &[u8], input: Input<'_>) -> Result<Row, RecordError> {
@@ -39,16 +39,16 @@ impl Source {
     }
 }
 
-struct Target {
-    physical: Physical,
-    writing: Writing,
+struct RowWriter {
+    physical: SchemaCodec,
+    writing: WritePlan,
     is_unwrapped: bool,
 }
 
-impl Target {
-    fn new(physical: Physical, root: &SqlType, is_unwrapped: bool, format: Format) -> Result<Target, RecordError> {
+impl RowWriter {
+    fn new(physical: SchemaCodec, root: &SqlType, is_unwrapped: bool, format: Format) -> Result<RowWriter, RecordError> {
         let schema = physical.schema().ok_or_else(|| RecordError::setup("The schema allows values of every type"))?;
-        Ok(Target { writing: Writing::new(root, schema, format)?, physical, is_unwrapped })
+        Ok(RowWriter { writing: WritePlan::new(root, schema, format)?, physical, is_unwrapped })
     }
 
     fn write(&self, row: &[Value], out: &mut Vec<u8>) -> Result<(), RecordError> {
@@ -57,7 +57,7 @@ impl Target {
     }
 }
 
-struct Written {
+struct WriterSchema {
     stored: StoredSchema,
     /// One for each Protobuf message that records have had, and one in all for the other formats.
     sources: RwLock<Sources>,
@@ -65,13 +65,13 @@ struct Written {
     parsed: OnceLock<Option<Arc<dyn ottla_schema::Schema>>>,
 }
 
-impl Written {
+impl WriterSchema {
     fn has_message(&self, path: &[i32]) -> bool {
         self.parsed.get_or_init(|| self.stored.parse().ok()).as_deref().is_some_and(|parsed| has_message(parsed, path))
     }
 }
 
-type Sources = Cache<Vec<i32>, Result<Arc<Source>, RecordError>>;
+type Sources = Cache<Vec<i32>, Result<Arc<RowReader>, RecordError>>;
 
 /// A format whose records carry a Schema Registry id.
 pub(crate) struct Registered {
@@ -82,9 +82,9 @@ pub(crate) struct Registered {
     /// Reads JSON_SR whose schema Connect has no type for.
     plain: Option<Json>,
     registry: Option<Arc<dyn SchemaRegistry>>,
-    written: RwLock<Writers<Arc<Written>>>,
+    written: RwLock<Writers<Arc<WriterSchema>>>,
     /// Keyed by topic.
-    targets: RwLock<HashMap<String, Arc<Target>>>,
+    targets: RwLock<HashMap<String, Arc<RowWriter>>>,
 }
 
 impl Registered {
@@ -112,11 +112,11 @@ impl Registered {
         self.registry.as_deref().ok_or_else(unset)
     }
 
-    fn written(&self, topic: &str, id: SchemaId) -> Result<Arc<Written>, RecordError> {
+    fn written(&self, topic: &str, id: SchemaId) -> Result<Arc<WriterSchema>, RecordError> {
         let known = self.written.read().get(topic, id).map(|found| found.cloned());
         let found = known.unwrap_or_else(|| {
             let found = match self.registry().and_then(|registry| registry.schema(id, Some(&subject(topic, self.part)))) {
-                Ok(Some(stored)) => Ok(Arc::new(Written { stored, sources: RwLock::default(), parsed: OnceLock::new() })),
+                Ok(Some(stored)) => Ok(Arc::new(WriterSchema { stored, sources: RwLock::default(), parsed: OnceLock::new() })),
                 Ok(None) => Err(SerdesError::Record(format!("The Schema Registry has no schema {id}"))),
                 Err(RegistryError::Unavailable(reason)) => Err(SerdesError::Unavailable(reason)),
                 Err(RegistryError::Refused(reason)) => Err(SerdesError::Config(reason)),
@@ -132,18 +132,18 @@ impl Registered {
         })
     }
 
-    fn source(&self, written: &Written, path: &[i32]) -> Result<Arc<Source>, RecordError> {
+    fn source(&self, written: &WriterSchema, path: &[i32]) -> Result<Arc<RowReader>, RecordError> {
         if let Some(source) = written.sources.read().get(path) {
             return source.clone();
         }
         let is_own_avro = self.spec.format == Format::Avro && self.spec.schema_id().is_none();
-        let physical = Physical::at(&written.stored, path, options_of(&self.spec)).map(|physical| physical.telling(self.registry.clone()));
-        let source = physical.and_then(|physical| Source::new(physical, &self.root, self.spec.is_unwrapped(), is_own_avro)).map(Arc::new);
+        let physical = SchemaCodec::at(&written.stored, path, options_of(&self.spec)).map(|physical| physical.reporting_to(self.registry.clone()));
+        let source = physical.and_then(|physical| RowReader::new(physical, &self.root, self.spec.is_unwrapped(), is_own_avro)).map(Arc::new);
         written.sources.write().insert(path.to_vec(), source.clone(), written.stored.size(), None);
         source
     }
 
-    fn target(&self, topic: &str) -> Result<Arc<Target>, RecordError> {
+    fn target(&self, topic: &str) -> Result<Arc<RowWriter>, RecordError> {
         if let Some(target) = self.targets.read().get(topic) {
             return Ok(target.clone());
         }
@@ -158,8 +158,8 @@ impl Registered {
             return Err(RecordError::setup(self.other_type(&stored)));
         }
         registry.check_rules(&subject, stored.id)?;
-        let physical = Physical::named(&stored, message_name(&self.spec), options_of(&self.spec))?.telling(self.registry.clone());
-        let target = Arc::new(Target::new(physical, &self.root, self.spec.is_unwrapped(), self.spec.format)?);
+        let physical = SchemaCodec::named(&stored, message_name(&self.spec), options_of(&self.spec))?.reporting_to(self.registry.clone());
+        let target = Arc::new(RowWriter::new(physical, &self.root, self.spec.is_unwrapped(), self.spec.format)?);
         self.targets.write().insert(topic.to_owned(), target.clone());
         Ok(target)
     }
@@ -182,7 +182,7 @@ impl Layout for Registered {
         match (self.source(&written, path), &self.plain) {
             (Err(RecordError { fault: Fault::Setup, .. }), Some(plain)) => plain.read(Input { bytes: data, ..input }),
             (Ok(source), Some(_)) if !self.spec.is_strict => {
-                source.read(data, input).or_else(|error| source.read(first_of_more(data).ok_or(error)?.as_bytes(), input))
+                source.read(data, input).or_else(|error| source.read(leading_value(data).ok_or(error)?.as_bytes(), input))
             }
             (source, _) => source?.read(data, input),
         }
@@ -222,8 +222,8 @@ impl Layout for Unchecked {
 
 /// PROTOBUF_NOSR: the message that follows from the columns, without a prefix.
 pub(crate) struct Unregistered {
-    source: Source,
-    target: Target,
+    source: RowReader,
+    target: RowWriter,
     is_unwrapped: bool,
 }
 
@@ -231,9 +231,9 @@ impl Unregistered {
     pub(crate) fn new(spec: &FormatSpec, columns: &[Column]) -> SqlResult<Unregistered> {
         let is_bare = is_bare_message(spec, columns);
         let (stored, root) = (unregistered_schema(spec, columns)?, root_type(columns, is_bare));
-        let physical = || Physical::named(&stored, None, options_of(spec));
-        let source = physical().and_then(|physical| Source::new(physical, &root, is_bare, false));
-        let target = physical().and_then(|physical| Target::new(physical, &root, is_bare, spec.format));
+        let physical = || SchemaCodec::named(&stored, None, options_of(spec));
+        let source = physical().and_then(|physical| RowReader::new(physical, &root, is_bare, false));
+        let target = physical().and_then(|physical| RowWriter::new(physical, &root, is_bare, spec.format));
         let refused = |error: RecordError| SqlError::new(error.message);
         Ok(Unregistered { source: source.map_err(refused)?, target: target.map_err(refused)?, is_unwrapped: spec.is_unwrapped() })
     }

@@ -2,12 +2,12 @@
 //! the bytes and the schemas are those of Connect's converters.
 
 mod layouts;
-mod own;
+mod from_columns;
 mod physical;
 mod reading;
 mod writing;
 
 pub(crate) use self::layouts::{Registered, Unchecked, Unregistered};
-pub(crate) use self::own::{DEFAULT_PRECISION, PRECISION, own_schema};
-pub use self::own::{message_name, options_of, unregistered_schema};
-pub use self::physical::Physical;
+pub(crate) use self::from_columns::{DEFAULT_PRECISION, PRECISION, own_schema};
+pub use self::from_columns::{message_name, options_of, unregistered_schema};
+pub use self::physical::SchemaCodec;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_data::registry::{self, Options, Plan};
+use ottla_data::registry::{self, Options, ValueCodec};
 use ottla_data::{SchemaRef, Value};
 use ottla_schema::protobuf::outline::{has_message, message_name};
 use ottla_schema::{CodecOptions, SchemaType, limits};
@@ -12,8 +12,8 @@ use ottla_serdes::internal::{Frame, Framed};
 use crate::error::RecordError;
 use crate::registry::{SchemaRegistry, StoredSchema};
 
-pub struct Physical {
-    plan: Box<dyn Plan>,
+pub struct SchemaCodec {
+    plan: Box<dyn ValueCodec>,
     /// The wire format prefix: the schema id and any Protobuf message indexes.
     prefix: Vec<u8>,
     id: i32,
@@ -25,9 +25,9 @@ fn unusable(stored: &StoredSchema, reason: impl std::fmt::Display) -> RecordErro
     RecordError::setup(format!("The schema {} cannot be used: {reason}", stored.id))
 }
 
-impl Physical {
+impl SchemaCodec {
     /// For Protobuf, selects the named message, or the first by default.
-    pub fn named(stored: &StoredSchema, message: Option<&str>, options: Options) -> Result<Physical, RecordError> {
+    pub fn named(stored: &StoredSchema, message: Option<&str>, options: Options) -> Result<SchemaCodec, RecordError> {
         let parsed = stored.parse().map_err(|error| unusable(stored, error))?;
         let path = match (stored.schema.schema_type, message) {
             (SchemaType::Protobuf, Some(name)) => {
@@ -37,25 +37,25 @@ impl Physical {
             (SchemaType::Protobuf, None) => vec![0],
             _ => Vec::new(),
         };
-        Physical::of(stored, &*parsed, &path, options)
+        SchemaCodec::of(stored, &*parsed, &path, options)
     }
 
     /// For Protobuf, selects the message by a record's message indexes.
-    pub fn at(stored: &StoredSchema, path: &[i32], options: Options) -> Result<Physical, RecordError> {
+    pub fn at(stored: &StoredSchema, path: &[i32], options: Options) -> Result<SchemaCodec, RecordError> {
         let parsed = stored.parse().map_err(|error| unusable(stored, error))?;
         if !path.is_empty() && !has_message(&*parsed, path) {
             return Err(RecordError::record(format!("The schema {} has no message at the record's indexes", stored.id)));
         }
-        Physical::of(stored, &*parsed, path, options)
+        SchemaCodec::of(stored, &*parsed, path, options)
     }
 
-    fn of(stored: &StoredSchema, parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<Physical, RecordError> {
+    fn of(stored: &StoredSchema, parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<SchemaCodec, RecordError> {
         let plan = registry::plan(parsed, &stored.dependencies, path, options).map_err(|error| unusable(stored, error))?;
-        Ok(Physical { plan, prefix: Frame::in_front(stored.id, path).prefix, id: stored.id, registry: None })
+        Ok(SchemaCodec { plan, prefix: Frame::in_front(stored.id, path).prefix, id: stored.id, registry: None })
     }
 
-    pub(crate) fn telling(self, registry: Option<Arc<dyn SchemaRegistry>>) -> Physical {
-        Physical { registry, ..self }
+    pub(crate) fn reporting_to(self, registry: Option<Arc<dyn SchemaRegistry>>) -> SchemaCodec {
+        SchemaCodec { registry, ..self }
     }
 
     fn tell(&self, text: &str) {

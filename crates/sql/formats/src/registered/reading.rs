@@ -9,36 +9,36 @@ use crate::decimals;
 use crate::error::RecordError;
 use crate::layout::{java_map, misfit};
 
-pub(super) enum Reading {
+pub(super) enum ReadPlan {
     Scalar(SqlType),
     /// A decimal that gets the column's scale.
     Fitted(u32, u32),
-    Array(Box<Reading>),
-    Map(Box<[Reading; 2]>),
+    Array(Box<ReadPlan>),
+    Map(Box<[ReadPlan; 2]>),
     /// The number of SQL fields, and the target of each Connect field.
-    Struct(usize, Vec<Option<(usize, Reading)>>),
+    Struct(usize, Vec<Option<(usize, ReadPlan)>>),
     /// The types do not match. Even a null is rejected.
     Mismatch(String),
 }
 
-impl Reading {
+impl ReadPlan {
     /// `is_own_avro` stands for Avro without a schema id, which fits decimals and has `_` for a dot
     /// in a name.
-    pub(super) fn new(sql_type: &SqlType, schema: &Schema, is_own_avro: bool, path: &str) -> Reading {
-        let below = |sql_type, schema, step: &str| Reading::new(sql_type, schema, is_own_avro, &format!("{path}->{step}"));
+    pub(super) fn new(sql_type: &SqlType, schema: &Schema, is_own_avro: bool, path: &str) -> ReadPlan {
+        let below = |sql_type, schema, step: &str| ReadPlan::new(sql_type, schema, is_own_avro, &format!("{path}->{step}"));
         let is_decimal = schema.logical() == Some(Logical::Decimal);
         match (sql_type, &schema.ty) {
-            (SqlType::Decimal { precision, scale }, _) if is_decimal && is_own_avro => Reading::Fitted(*precision, *scale),
-            (SqlType::Decimal { .. }, _) if is_decimal => Reading::Scalar(sql_type.clone()),
-            (SqlType::Bytes, Type::Bytes) if !is_decimal => Reading::Scalar(SqlType::Bytes),
+            (SqlType::Decimal { precision, scale }, _) if is_decimal && is_own_avro => ReadPlan::Fitted(*precision, *scale),
+            (SqlType::Decimal { .. }, _) if is_decimal => ReadPlan::Scalar(sql_type.clone()),
+            (SqlType::Bytes, Type::Bytes) if !is_decimal => ReadPlan::Scalar(SqlType::Bytes),
             (SqlType::Boolean | SqlType::String, Type::Boolean)
             | (SqlType::Integer | SqlType::Date | SqlType::Time, Type::Int8 | Type::Int16 | Type::Int32)
             | (SqlType::BigInt | SqlType::Timestamp | SqlType::String, Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64)
             | (SqlType::Double | SqlType::String, Type::Float32 | Type::Float64)
-            | (SqlType::String, Type::String) => Reading::Scalar(sql_type.clone()),
-            (SqlType::Array(item), Type::Array(items)) => Reading::Array(below(item, items, "ARRAY").into()),
+            | (SqlType::String, Type::String) => ReadPlan::Scalar(sql_type.clone()),
+            (SqlType::Array(item), Type::Array(items)) => ReadPlan::Array(below(item, items, "ARRAY").into()),
             (SqlType::Map(key, value), Type::Map(keys, values)) => {
-                Reading::Map([below(key, keys, "MAP_KEY"), below(value, values, "MAP_VAL")].into())
+                ReadPlan::Map([below(key, keys, "MAP_KEY"), below(value, values, "MAP_VAL")].into())
             }
             (SqlType::Struct(fields), Type::Struct(members)) => {
                 let name = |field: &Field| if is_own_avro { field.name.replace('.', "_") } else { field.name.to_string() };
@@ -46,13 +46,13 @@ impl Reading {
                 let member = |member: &ottla_data::Field| {
                     let place = *places.get(&member.name).or_else(|| places.get(&member.name.to_uppercase()))?;
                     let path = format!("{path}->{}", fields[place].name);
-                    Some((place, Reading::new(&fields[place].sql_type, &member.schema, is_own_avro, &path)))
+                    Some((place, ReadPlan::new(&fields[place].sql_type, &member.schema, is_own_avro, &path)))
                 };
-                Reading::Struct(fields.len(), members.iter().map(member).collect())
+                ReadPlan::Struct(fields.len(), members.iter().map(member).collect())
             }
             _ => {
                 let found = if is_decimal { "decimal".to_owned() } else { schema.ty.name().to_lowercase() };
-                Reading::Mismatch(format!("Cannot deserialize type {found} as type {} for path: {path}", sql_type.base_name()))
+                ReadPlan::Mismatch(format!("Cannot deserialize type {found} as type {} for path: {path}", sql_type.base_name()))
             }
         }
     }
@@ -60,34 +60,34 @@ impl Reading {
     /// Converts a struct's fields. Strings for which `uses` is false stay NULL.
     pub(super) fn fields(&self, value: Connect, uses: &dyn Fn(usize) -> bool) -> Result<Vec<Value>, RecordError> {
         match (self, value) {
-            (Reading::Struct(count, members), Connect::Struct(own)) => {
+            (ReadPlan::Struct(count, members), Connect::Struct(own)) => {
                 let mut values = vec![Value::Null; *count];
                 for (member, value) in members.iter().zip(own.into_values()) {
                     match member {
-                        Some((place, Reading::Scalar(_))) if !uses(*place) => {}
+                        Some((place, ReadPlan::Scalar(_))) if !uses(*place) => {}
                         Some((place, reading)) => values[*place] = reading.value(value)?,
                         None => {}
                     }
                 }
                 Ok(values)
             }
-            (Reading::Mismatch(reason), _) => Err(RecordError::record(reason)),
+            (ReadPlan::Mismatch(reason), _) => Err(RecordError::record(reason)),
             _ => Err(misfit("STRUCT")),
         }
     }
 
     pub(super) fn value(&self, value: Connect) -> Result<Value, RecordError> {
         Ok(match (self, value) {
-            (Reading::Mismatch(reason), _) => return Err(RecordError::record(reason)),
+            (ReadPlan::Mismatch(reason), _) => return Err(RecordError::record(reason)),
             (_, Connect::Null) => Value::Null,
-            (Reading::Scalar(sql_type), value) => scalar(sql_type, value).ok_or_else(|| misfit(sql_type))?,
-            (Reading::Fitted(precision, scale), Connect::Decimal(number)) => {
+            (ReadPlan::Scalar(sql_type), value) => scalar(sql_type, value).ok_or_else(|| misfit(sql_type))?,
+            (ReadPlan::Fitted(precision, scale), Connect::Decimal(number)) => {
                 decimals::fit(*number, *precision, *scale).map_err(RecordError::record)?.into()
             }
-            (Reading::Array(reading), Connect::Array(items)) => {
+            (ReadPlan::Array(reading), Connect::Array(items)) => {
                 Value::Array(items.into_iter().map(|item| reading.value(item)).collect::<Result<_, _>>()?)
             }
-            (Reading::Map(readings), Connect::Map(entries)) => {
+            (ReadPlan::Map(readings), Connect::Map(entries)) => {
                 let entries = entries.into_iter().map(|(key, value)| Ok((readings[0].value(key)?, readings[1].value(value)?)));
                 java_map(entries.collect::<Result<Entries, RecordError>>()?, false)
             }

@@ -11,23 +11,23 @@ use crate::format::Format;
 use crate::layout::misfit;
 
 /// A conversion plan for one type. The format's writer rejects scalars that do not fit.
-pub(super) enum Writing {
+pub(super) enum WritePlan {
     Scalar,
     /// A decimal that gets this precision and scale.
     Fitted(u32, u32),
-    Array(Box<Writing>),
-    Map(Box<[Writing; 2]>),
+    Array(Box<WritePlan>),
+    Map(Box<[WritePlan; 2]>),
     /// For each of Connect's fields, the field that fills it.
-    Struct(SchemaRef, Vec<Option<(usize, Writing)>>),
+    Struct(SchemaRef, Vec<Option<(usize, WritePlan)>>),
 }
 
-impl Writing {
-    pub(super) fn new(sql_type: &SqlType, schema: &SchemaRef, format: Format) -> Result<Writing, RecordError> {
+impl WritePlan {
+    pub(super) fn new(sql_type: &SqlType, schema: &SchemaRef, format: Format) -> Result<WritePlan, RecordError> {
         Ok(match (sql_type, &schema.ty) {
-            (SqlType::Decimal { precision, scale }, _) if format == Format::Avro => Writing::Fitted(*precision, *scale),
-            (SqlType::Array(item), Type::Array(items)) => Writing::Array(Writing::new(item, items, format)?.into()),
+            (SqlType::Decimal { precision, scale }, _) if format == Format::Avro => WritePlan::Fitted(*precision, *scale),
+            (SqlType::Array(item), Type::Array(items)) => WritePlan::Array(WritePlan::new(item, items, format)?.into()),
             (SqlType::Map(key, value), Type::Map(keys, values)) => {
-                Writing::Map([Writing::new(key, keys, format)?, Writing::new(value, values, format)?].into())
+                WritePlan::Map([WritePlan::new(key, keys, format)?, WritePlan::new(value, values, format)?].into())
             }
             (SqlType::Struct(fields), Type::Struct(members)) => {
                 // Of two entries with one name the later counts, so the exact names come last.
@@ -38,7 +38,7 @@ impl Writing {
                     let index = indexes.get(&*field.name).or_else(|| indexes.get(&field.name.replace('.', "_")));
                     let missing = || RecordError::setup(format!("Schema from Schema Registry misses field with name: {}", field.name));
                     let index = *index.filter(|index| filled[**index].is_none()).ok_or_else(missing)?;
-                    filled[index] = Some((place, Writing::new(&field.sql_type, &members[index].schema, format)?));
+                    filled[index] = Some((place, WritePlan::new(&field.sql_type, &members[index].schema, format)?));
                 }
                 let is_needed = |schema: &SchemaRef| format == Format::Avro && !schema.optional && schema.default.is_none();
                 if let Some((member, _)) = members.iter().zip(&filled).find(|(member, own)| own.is_none() && is_needed(&member.schema)) {
@@ -47,18 +47,18 @@ impl Writing {
                         member.name
                     )));
                 }
-                Writing::Struct(schema.clone(), filled)
+                WritePlan::Struct(schema.clone(), filled)
             }
             (SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_), ty) => {
                 return Err(RecordError::setup(format!("Schema from Schema Registry has {} in the place of {sql_type}", ty.name())));
             }
-            _ => Writing::Scalar,
+            _ => WritePlan::Scalar,
         })
     }
 
     pub(super) fn fields(&self, values: &[Value]) -> Result<Connect, RecordError> {
-        let Writing::Struct(schema, members) = self else { return Err(misfit("STRUCT")) };
-        let member = |member: &Option<(usize, Writing)>| match member {
+        let WritePlan::Struct(schema, members) = self else { return Err(misfit("STRUCT")) };
+        let member = |member: &Option<(usize, WritePlan)>| match member {
             Some((place, writing)) => writing.value(values.get(*place).ok_or_else(|| misfit("STRUCT"))?),
             None => Ok(Connect::Null),
         };
@@ -72,7 +72,7 @@ impl Writing {
             (Value::Integer(number), _) => Connect::Int32(*number),
             (Value::BigInt(number), _) => Connect::Int64(*number),
             (Value::Double(number), _) => Connect::Float64(*number),
-            (Value::Decimal(number), Writing::Fitted(precision, scale)) => {
+            (Value::Decimal(number), WritePlan::Fitted(precision, scale)) => {
                 decimals::fit((**number).clone(), *precision, *scale).map_err(RecordError::record)?.into()
             }
             (Value::Decimal(number), _) => (**number).clone().into(),
@@ -81,10 +81,10 @@ impl Writing {
             (Value::Date(days), _) => Connect::Date(*days),
             (Value::Time(ms), _) => Connect::Time(*ms),
             (Value::Timestamp(ms), _) => Connect::Timestamp(*ms),
-            (Value::Array(items), Writing::Array(writing)) => {
+            (Value::Array(items), WritePlan::Array(writing)) => {
                 Connect::Array(items.iter().map(|item| writing.value(item)).collect::<Result<_, _>>()?)
             }
-            (Value::Map(entries), Writing::Map(writings)) => {
+            (Value::Map(entries), WritePlan::Map(writings)) => {
                 let entries = entries.iter().map(|(key, value)| Ok((writings[0].value(key)?, writings[1].value(value)?)));
                 Connect::Map(entries.collect::<Result<_, RecordError>>()?)
             }

@@ -5,8 +5,8 @@ use std::sync::{OnceLock, mpsc};
 
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{
-    Boxed, IdPlace, Notices, Permit, RegisteredSchema, Registry, RegistryConfig, SchemaId, SchemaText, URL, Version, registry_properties,
-    tell_of_read_rules,
+    Boxed, IdLocation, Notices, Permit, RegisteredSchema, Registry, RegistryConfig, SchemaId, SchemaText, URL, Version, registry_properties,
+    warn_about_read_rules,
 };
 use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
@@ -16,7 +16,7 @@ use crate::error::RegistryError;
 
 /// The registry's codes for a subject, a version and a schema that it lacks, and for a subject that is
 /// soft deleted. A wrong path or a proxy also answers with 404, but with none of these.
-const ABSENT: [i32; 4] = [40401, 40402, 40403, 40404];
+const NOT_FOUND_CODES: [i32; 4] = [40401, 40402, 40403, 40404];
 
 const DISABLE_RULES: &str = "set ksql.schema.registry.rule.executors._default_.disabled=true";
 
@@ -92,7 +92,7 @@ fn refusal(error: SerdesError) -> RegistryError {
 
 fn unless_absent<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
     match answer {
-        Err(error) if error.error_code().is_some_and(|code| ABSENT.contains(&code)) => Ok(None),
+        Err(error) if error.error_code().is_some_and(|code| NOT_FOUND_CODES.contains(&code)) => Ok(None),
         answer => answer.map(Some),
     }
 }
@@ -120,7 +120,7 @@ impl SchemaRegistry for HttpRegistry {
         let notices = self.notices.clone();
         let request = async move {
             let found = registry.schema(id, subject.as_deref()).await;
-            resolved(&registry, found.inspect(|found| tell_of_read_rules(&registry, id, found, &notices))).await
+            resolved(&registry, found.inspect(|found| warn_about_read_rules(&registry, id, found, &notices))).await
         };
         self.call(Box::pin(request)).map_err(refusal)
     }
@@ -156,7 +156,7 @@ impl SchemaRegistry for HttpRegistry {
         let (registry, subject) = (self.registry.clone(), subject.to_owned());
         let request = async move {
             let permit = Permit::ask(&registry, Some(&subject), DISABLE_RULES).await?;
-            permit.frame(&registry.schema(SchemaId::Id(id), Some(&subject)).await?, IdPlace::Prefix, &[]).map(drop)
+            permit.frame(&registry.schema(SchemaId::Id(id), Some(&subject)).await?, IdLocation::Prefix, &[]).map(drop)
         };
         self.call(Box::pin(request)).map_err(refusal)
     }

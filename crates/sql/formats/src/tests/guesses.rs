@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::layout::listed;
-use crate::{Interest, Kind, Mixture, Projection, SchemaType};
+use crate::{UsedFields, Kind, Mixture, Projection, SchemaType};
 
 fn guessed(part: Part, sample: &[&[u8]]) -> String {
     let found = guess("t", part, sample, None).unwrap();
@@ -26,7 +26,7 @@ fn columns_hold_every_record_of_the_sample() {
 }
 
 #[test]
-fn what_is_no_object_is_one_column() {
+fn non_object_value_is_one_column() {
     let cases: [(Part, &[&[u8]], &str); 10] = [
         (Part::Key, &[], "KAFKA []"),
         (Part::Key, &[b"12", b"1234"], "KAFKA [`ROWKEY` STRING KEY]"),
@@ -45,7 +45,7 @@ fn what_is_no_object_is_one_column() {
 }
 
 #[test]
-fn a_record_that_names_a_schema_gives_its_message() {
+fn columns_come_from_the_records_protobuf_message() {
     let registry = MemoryRegistry::default();
     let file = "syntax = \"proto3\"; message A { int32 a = 1; } message B { string b = 1; }";
     registry.import("other", &registered::text(SchemaType::Protobuf, file), 9).unwrap();
@@ -56,7 +56,7 @@ fn a_record_that_names_a_schema_gives_its_message() {
 }
 
 #[test]
-fn bytes_after_an_avro_value_are_not_passed_over() {
+fn trailing_bytes_after_avro_are_not_ignored() {
     let registry = Arc::new(MemoryRegistry::default());
     registry.import("t-key", &registered::text(SchemaType::Avro, r#""string""#), 1).unwrap();
     let (whole, longer) = (&b"\0\0\0\0\x01\x06Ada"[..], &b"\0\0\0\0\x01\x06Ada\0\0\x01\x99\0\0\0\0"[..]);
@@ -73,7 +73,7 @@ fn of_values(records: &[impl AsRef<[u8]>]) -> Guess {
 }
 
 #[test]
-fn a_kind_tells_what_a_string_hides() {
+fn kind_is_more_specific_than_string() {
     let found = of_values(&[
         r#"{"a": null, "b": "2024", "c": 1, "d": "2024", "e": []}"#,
         r#"{"b": "2025", "c": "N/A", "d": "2025"}"#,
@@ -88,7 +88,7 @@ fn a_kind_tells_what_a_string_hides() {
 }
 
 #[test]
-fn blank_and_odd_values_change_no_guess() {
+fn blanks_and_outliers_do_not_affect_inference() {
     assert_eq!(of_values(&[r#"{"a": 1}"#, "", " \r", ""]), of_values(&[r#"{"a": 1}"#]));
     assert_eq!(of_values(&["1", ""]), of_values(&["1"]));
     assert_eq!(of_values(&[vec![&b"line"[..]; 30], vec![&b"\xff"[..]]].concat()), of_values(&["line"]));
@@ -101,7 +101,7 @@ fn an_object_with_many_names_is_a_map_of_all_its_values() {
 }
 
 #[test]
-fn lines_with_as_many_delimiters_look_like_csv() {
+fn equal_delimiter_counts_suggest_csv() {
     let delimiter = |lines: &[&[u8]]| sample_of(Part::Value, lines).delimiter();
     assert_eq!(delimiter(&[b"a,1,x", b"\"b, c\",2,y"]), Some((',', 3)));
     assert_eq!(delimiter(&[b"a;1,5;x", b"b;2;y"]), Some((';', 3)));
@@ -110,9 +110,9 @@ fn lines_with_as_many_delimiters_look_like_csv() {
 }
 
 #[test]
-fn a_projection_minds_only_the_fields_that_are_named() {
+fn projection_checks_only_referenced_fields() {
     let found = of_values(&[r#"{"a": {"x": 1, "y": 1}, "b": 1}"#]);
-    let interest = Interest { names: ["A", "X", "Z"].map(String::from).into(), opened: ["A".to_owned()].into(), has_star: false };
+    let interest = UsedFields { names: ["A", "X", "Z"].map(String::from).into(), opened: ["A".to_owned()].into(), has_star: false };
     let (mut projection, mut row) = (Projection::new(&found, &[true, false], &interest, is_time), vec![Value::Null; 2]);
     assert!(projection.read(br#"{"b": "s", "c": [{}], "a": {"y": "s", "w": 1, "x": 2}}"#, &mut row).unwrap().is_none());
     assert_eq!(row, [Value::structure([Value::BigInt(2), Value::Null]), Value::Null]);
@@ -139,7 +139,7 @@ proptest! {
     fn a_projection_agrees_with_the_tree_and_notices_what_changes_the_guess(mut records in vec(any_object(), 1..4), next in any_object()) {
         records.push(r#"{"c": 1}"#.to_owned());
         let found = of_values(&records);
-        let interest = Interest { has_star: true, ..Interest::default() };
+        let interest = UsedFields { has_star: true, ..UsedFields::default() };
         let mut projection = Projection::new(&found, &vec![true; found.columns.len()], &interest, is_time);
         let (serde, mut row) = (Serde::new(&found.spec, Part::Value, &found.columns, None).unwrap(), vec![Value::Null; found.columns.len()]);
         for record in &records {
@@ -153,10 +153,10 @@ proptest! {
     }
 
     #[test]
-    fn passing_over_members_refuses_what_the_parser_refuses(record in any_object(), at: usize, byte in "[\\]\\[{}\",:\\\\ x1]?") {
+    fn skipped_members_are_still_validated(record in any_object(), at: usize, byte in "[\\]\\[{}\",:\\\\ x1]?") {
         let at = at % record.len();
         let damaged = format!("{}{byte}{}", &record[..at], &record[at + 1..]);
-        let mut projection = Projection::new(&of_values(&[r#"{"a": 1}"#]), &[false], &Interest::default(), is_time);
+        let mut projection = Projection::new(&of_values(&[r#"{"a": 1}"#]), &[false], &UsedFields::default(), is_time);
         let is_object = matches!(crate::json::document(&damaged, true), Ok(ottla_java::json::Json::Object(_)));
         prop_assert_eq!(projection.read(damaged.as_bytes(), &mut [Value::Null]).is_ok(), is_object);
     }

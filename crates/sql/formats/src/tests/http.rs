@@ -7,7 +7,7 @@ use ottla_schema::SchemaType;
 
 use crate::{Fault, Format, FormatSpec, HttpRegistry, Part, RegistryError, SchemaRegistry, SchemaText, Serde};
 
-fn answering(answers: &[(u16, &'static str)]) -> HttpRegistry {
+fn mock_registry(answers: &[(u16, &'static str)]) -> HttpRegistry {
     let (listener, answers) = (TcpListener::bind("127.0.0.1:0").unwrap(), answers.to_vec());
     let registry = HttpRegistry::from_url(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
     std::thread::spawn(move || {
@@ -24,7 +24,7 @@ fn answering(answers: &[(u16, &'static str)]) -> HttpRegistry {
 }
 
 fn check(answers: &[(u16, &'static str)]) -> Result<(), RegistryError> {
-    answering(answers).check("t-value", &SchemaText { schema_type: SchemaType::Avro, text: r#""int""#.into(), references: Vec::new() })
+    mock_registry(answers).check("t-value", &SchemaText { schema_type: SchemaType::Avro, text: r#""int""#.into(), references: Vec::new() })
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn a_check_refuses_an_incompatible_schema_unless_the_subject_has_it() {
 }
 
 #[test]
-fn a_rule_of_writers_stops_a_query_and_skips_no_row() {
+fn write_rule_stops_the_query_without_skipping_rows() {
     let plain = (200, r#"{"id": 1, "version": 1, "schema": "\"int\""}"#);
     let ruled = (200, r#"{"id": 1, "version": 1, "schema": "\"int\"", "ruleSet": {"domainRules": [{"name": "hide"}]}}"#);
     let (config, overriding) = ((200, "{}"), (200, r#"{"overrideRuleSet": {"domainRules": [{"name": "hide"}]}}"#));
@@ -45,7 +45,7 @@ fn a_rule_of_writers_stops_a_query_and_skips_no_row() {
     // The requests are for the config and the latest version, so a subject with a rule gets a look-up
     // and no new version. After a registration they come again, and then one for the id.
     for answers in [&[overriding, plain, unknown][..], &[config, ruled, unknown], &[config, plain, plain, config, plain, ruled]] {
-        let registry = std::sync::Arc::new(answering(answers));
+        let registry = std::sync::Arc::new(mock_registry(answers));
         let serde = Serde::new(&FormatSpec::new(Format::Avro), Part::Value, &super::columns("A INT"), Some(registry)).unwrap();
         let refusal = serde.to_bytes("t", &[1.into()]).unwrap_err();
         assert!(refusal.fault == Fault::Setup && refusal.message.contains("the rule 'hide'"), "{refusal:?}");
@@ -53,17 +53,17 @@ fn a_rule_of_writers_stops_a_query_and_skips_no_row() {
 }
 
 #[test]
-fn a_stream_may_name_a_version_that_has_a_rule_of_writers() {
+fn stream_may_use_an_existing_version_with_a_write_rule() {
     let ruled = (200, r#"{"id": 7, "version": 1, "schema": "\"int\"", "ruleSet": {"domainRules": [{"name": "hide"}]}}"#);
     let schema = SchemaText { schema_type: SchemaType::Avro, text: r#""int""#.into(), references: Vec::new() };
-    assert_eq!(answering(&[(200, "{}"), ruled, ruled]).register("t-value", &schema), Ok(7));
+    assert_eq!(mock_registry(&[(200, "{}"), ruled, ruled]).register("t-value", &schema), Ok(7));
 }
 
 #[test]
-fn a_uint64_that_changes_its_sign_is_told_once() {
+fn uint64_sign_overflow_warns_once() {
     let version = (200, r#"{"id": 1, "version": 1, "schemaType": "PROTOBUF", "schema": "message M { optional uint64 n = 1; }"}"#);
     // The requests are for the id by the reader and by the writer, and then for the rules.
-    let client = answering(&[version, version, (200, "{}"), version, version]).client().clone();
+    let client = mock_registry(&[version, version, (200, "{}"), version, version]).client().clone();
     let registry = std::sync::Arc::new(HttpRegistry::from(client));
     let spec = FormatSpec::new(Format::Protobuf).with(crate::property::SCHEMA_ID, "1");
     let serde = Serde::new(&spec, Part::Value, &super::columns("`n` BIGINT"), Some(registry.clone())).unwrap();
@@ -77,9 +77,9 @@ fn a_uint64_that_changes_its_sign_is_told_once() {
 }
 
 #[test]
-fn a_rule_of_readers_waits_for_a_question_and_not_in_a_server() {
+fn read_rule_notice_is_queued_except_in_a_server() {
     let ruled = (200, r#"{"schema": "\"int\"", "ruleSet": {"domainRules": [{"name": "hide"}]}}"#);
-    let of_server = answering(&[ruled; 4]);
+    let of_server = mock_registry(&[ruled; 4]);
     let of_question = HttpRegistry::from(of_server.client().clone());
     for (registry, waiting) in [(of_server, 0), (of_question, 1)] {
         assert!([1, 1].iter().all(|id| registry.schema(crate::SchemaId::Id(*id), None).is_ok()));

@@ -65,7 +65,7 @@ fn json_that_does_not_fit_is_refused_with_its_path() {
 }
 
 #[test]
-fn a_guessed_column_takes_only_what_fits_exactly() {
+fn inferred_column_rejects_lossy_values() {
     for (sql_type, json) in
         [("BIGINT", "2.75"), ("BIGINT", "9223372036854775808"), ("INT", "2147483648"), ("DOUBLE", "9007199254740993"), ("DOUBLE", "1e999")]
     {
@@ -102,14 +102,14 @@ fn an_exact_name_wins_over_one_in_another_case_in_narrow_and_wide_objects() {
 }
 
 #[test]
-fn a_column_that_is_not_used_is_checked_but_not_made() {
+fn unused_column_is_validated_but_not_decoded() {
     let serde = serde(Format::Json, "A STRING, B ARRAY<INT>, C INT").only(&[false, false, true]);
     assert_eq!(read(&serde, r#"{"a": "x", "b": [1], "c": 2}"#), Ok(vec![Value::Null, Value::Null, 2.into()]));
     assert_refused(read(&serde, r#"{"b": [true], "c": 2}"#), "path: $.B[0]");
 }
 
 #[test]
-fn a_map_has_the_order_of_javas() {
+fn map_order_matches_java_hash_map() {
     let Ok(Value::Map(entries)) = one("MAP<STRING, INT>", false, r#"{"b": 1, "a": 2, "d": 3}"#) else { panic!() };
     assert_eq!(entries.keys().filter_map(Value::as_str).collect::<String>(), "dab");
 }

@@ -61,7 +61,7 @@ fn rows() -> impl Strategy<Value = (Format, Vec<Column>, Row)> {
 
 proptest! {
     #[test]
-    fn a_row_is_read_as_it_was_written_and_damage_is_the_records_fault((format, columns, row) in rows(), at: usize, byte: u8) {
+    fn rows_round_trip_and_corruption_is_a_record_error((format, columns, row) in rows(), at: usize, byte: u8) {
         let (spec, registry) = (FormatSpec::new(format), Arc::new(MemoryRegistry::default()));
         let serde = Serde::new(&spec, Part::Value, &columns, Some(registry.clone())).unwrap();
         let mut bytes = written(&serde, &row);
@@ -77,7 +77,7 @@ proptest! {
     }
 
     #[test]
-    fn a_guess_reads_its_whole_sample(rows in vec(any_type().prop_flat_map(|it| (value_of(&it, true), Just(it))), 1..4)) {
+    fn inferred_schema_reads_its_whole_sample(rows in vec(any_type().prop_flat_map(|it| (value_of(&it, true), Just(it))), 1..4)) {
         let write = |(value, sql_type): (Value, SqlType)| {
             written(&Serde::new(&FormatSpec::new(Format::Json), Part::Value, &[Column::value("c", sql_type)], None).unwrap(), &[value])
         };

@@ -42,7 +42,7 @@ fn the_schemas_of_columns_have_ksqldbs_names() {
 }
 
 #[test]
-fn a_writer_registers_its_schema_and_names_it() {
+fn writer_registers_its_schema_and_writes_the_id() {
     let registry = Arc::default();
     let serde = serde_with(&FormatSpec::new(Format::Avro), "A INT, B STRING", &registry);
     assert_eq!(written(&serde, &[1.into(), Value::Null]), [0, 0, 0, 0, 1, 2, 2, 0]);
@@ -112,7 +112,7 @@ fn a_record_without_a_path_is_read_if_its_schema_has_one_message() {
 }
 
 #[test]
-fn an_inserted_key_has_the_bytes_of_the_topics_keys() {
+fn inserted_key_is_serialized_like_existing_keys() {
     let registry = Arc::new(MemoryRegistry::default());
     registry.import("t-key", &text(SchemaType::Avro, r#"["null", "int"]"#), 3).unwrap();
     let spec = FormatSpec::new(Format::Avro).with_wrapping(Some(Wrapping::Unwrap));
@@ -164,7 +164,7 @@ fn fault_after(status: &'static str, body: &'static str) -> Fault {
 }
 
 #[test]
-fn a_record_is_to_blame_only_if_the_registry_denies_its_id() {
+fn record_is_skippable_only_if_its_schema_id_is_unknown() {
     assert_eq!(fault_after("404 Not Found", r#"{"error_code": 40403, "message": "Schema 1 not found"}"#), Fault::Record);
     assert_eq!(fault_after("404 Not Found", "<html>a proxy</html>"), Fault::Setup);
     assert_eq!(fault_after("401 Unauthorized", "{}"), Fault::Setup);

@@ -3,7 +3,7 @@
 use ottla_wire::common::random::Random;
 
 use super::*;
-use crate::Draft;
+use crate::RowBuffer;
 use crate::json::Json;
 use crate::layout::Input;
 
@@ -92,7 +92,7 @@ fn input<'a>(bytes: &'a [u8], used: &'a [bool]) -> Input<'a> {
 }
 
 #[test]
-fn a_record_that_is_scanned_has_the_row_of_its_tree() {
+fn scanner_agrees_with_tree_parser() {
     let (mut scanned, mut refused) = (0, 0);
     for seed in 0..2_000 {
         let random = &mut Random::new(seed);
@@ -112,8 +112,8 @@ fn a_record_that_is_scanned_has_the_row_of_its_tree() {
 }
 
 #[test]
-fn a_transcript_has_the_bytes_of_its_row() {
-    let (mut draft, mut transcribed) = (Draft::default(), 0);
+fn transcoder_agrees_with_row_writer() {
+    let (mut draft, mut transcribed) = (RowBuffer::default(), 0);
     let serde = |columns: &[Column]| Serde::new(&FormatSpec::new(Format::Json), Part::Value, columns, None).unwrap();
     for seed in 0..2_000 {
         let random = &mut Random::new(seed);
@@ -142,7 +142,7 @@ fn a_transcript_has_the_bytes_of_its_row() {
 }
 
 #[test]
-fn a_scan_has_the_limit_of_a_tree_on_depth() {
+fn scanner_has_the_tree_parsers_depth_limit() {
     let json = json(&columns("a STRING"));
     for name in ["A", "unknown"] {
         for (levels, is_taken) in [(199, true), (200, false)] {

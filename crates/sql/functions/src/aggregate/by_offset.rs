@@ -10,10 +10,10 @@ use ottla_sql_language::{Field, SqlError, SqlResult, SqlType, Value};
 
 use crate::arguments::{Arguments, items};
 use crate::failure::Outcome;
-use crate::function::{Fold, Folding, Setup};
+use crate::function::{Fold, AggregateImpl, AggregateSetup};
 use crate::limits::replace_state;
 
-pub(super) fn keep(setup: &Setup, is_latest: bool) -> SqlResult<Folding> {
+pub(super) fn keep(setup: &AggregateSetup, is_latest: bool) -> SqlResult<AggregateImpl> {
     let count = setup.literals.get(0).as_i64();
     if count.is_some_and(|count| count < 1) {
         return Err(SqlError::new(format!("{}N must be 1 or greater", if is_latest { "latest" } else { "earliest" })));
@@ -21,7 +21,7 @@ pub(super) fn keep(setup: &Setup, is_latest: bool) -> SqlResult<Folding> {
     let skips_null = setup.literals.0.last().and_then(Value::as_bool).unwrap_or(true);
     let entry = SqlType::structure([Field::new("SEQ", SqlType::BigInt), Field::new("VAL", setup.input.clone())])?;
     let wrap = |item| if count.is_some() { SqlType::array(item) } else { item };
-    Folding::of(wrap(entry), wrap(setup.input.clone()), ByOffset { is_latest, skips_null, count: count.map(|count| count as usize) })
+    AggregateImpl::of(wrap(entry), wrap(setup.input.clone()), ByOffset { is_latest, skips_null, count: count.map(|count| count as usize) })
 }
 
 struct ByOffset {

@@ -7,21 +7,21 @@ use ottla_sql_language::{Field, SqlResult, SqlType, Value};
 
 use crate::arguments::{Arguments, items};
 use crate::failure::{Failure, Outcome};
-use crate::function::{Fold, Folding, Setup};
-use crate::limits::{replace_state, weigh_element};
+use crate::function::{Fold, AggregateImpl, AggregateSetup};
+use crate::limits::{replace_state, add_element_size};
 
 const HISTOGRAM_KEYS: usize = 1000;
 
-pub(super) fn list(setup: &Setup) -> SqlResult<Folding> {
+pub(super) fn list(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     collect(setup, Collect { limit: setup.settings.collect_list_limit, is_distinct: false })
 }
 
-pub(super) fn set(setup: &Setup) -> SqlResult<Folding> {
+pub(super) fn set(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     collect(setup, Collect { limit: setup.settings.collect_set_limit, is_distinct: true })
 }
 
-fn collect(setup: &Setup, collect: Collect) -> SqlResult<Folding> {
-    Folding::of(SqlType::array(setup.input.clone()), SqlType::array(setup.input.clone()), collect)
+fn collect(setup: &AggregateSetup, collect: Collect) -> SqlResult<AggregateImpl> {
+    AggregateImpl::of(SqlType::array(setup.input.clone()), SqlType::array(setup.input.clone()), collect)
 }
 
 struct Collect {
@@ -61,9 +61,9 @@ impl Fold for Collect {
     }
 }
 
-pub(super) fn histogram(_: &Setup) -> SqlResult<Folding> {
+pub(super) fn histogram(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
     let counts = SqlType::map(SqlType::String, SqlType::BigInt);
-    Folding::of(counts.clone(), counts, Histogram)
+    AggregateImpl::of(counts.clone(), counts, Histogram)
 }
 
 struct Histogram;
@@ -78,7 +78,7 @@ impl Histogram {
                 return Ok(());
             }
             let mut size = 0;
-            counts.keys().chain([key]).try_for_each(|key| weigh_element(key, &mut size))?;
+            counts.keys().chain([key]).try_for_each(|key| add_element_size(key, &mut size))?;
         }
         match old.unwrap_or(0) + by {
             ..=0 => Arc::make_mut(counts).shift_remove(key),
@@ -113,9 +113,9 @@ impl Fold for Histogram {
     }
 }
 
-pub(super) fn attribute(setup: &Setup) -> SqlResult<Folding> {
+pub(super) fn attribute(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     let entry = SqlType::structure([Field::new("VALUE", setup.input.clone()), Field::new("COUNT", SqlType::Integer)])?;
-    Folding::of(SqlType::array(entry), setup.input.clone(), Attribute)
+    AggregateImpl::of(SqlType::array(entry), setup.input.clone(), Attribute)
 }
 
 /// The state has each value with the number of its rows.

@@ -11,14 +11,14 @@ use ottla_sql_language::{SqlResult, SqlType, Value};
 
 use crate::arguments::{Arguments, items};
 use crate::failure::Outcome;
-use crate::function::{Fold, Folding, Setup};
+use crate::function::{Fold, AggregateImpl, AggregateSetup};
 
 const INDEX_BITS: u32 = 14;
 const REGISTERS: usize = 1 << INDEX_BITS;
 const FULL_LENGTH: usize = REGISTERS.div_ceil(6);
 
-pub(super) fn count(_: &Setup) -> SqlResult<Folding> {
-    Folding::of(SqlType::array(SqlType::Integer), SqlType::BigInt, Distinct)
+pub(super) fn count(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
+    AggregateImpl::of(SqlType::array(SqlType::Integer), SqlType::BigInt, Distinct)
 }
 
 struct Distinct;

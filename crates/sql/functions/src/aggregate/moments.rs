@@ -8,21 +8,21 @@ use ottla_sql_language::{Field, SqlResult, SqlType, Value};
 
 use crate::arguments::{Arguments, items};
 use crate::failure::{Failure, Outcome};
-use crate::function::{Fold, Folding, Setup};
+use crate::function::{Fold, AggregateImpl, AggregateSetup};
 
-pub(super) fn average(setup: &Setup) -> SqlResult<Folding> {
+pub(super) fn average(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     moments(setup, None)
 }
 
-pub(super) fn spread(setup: &Setup, finish: fn(f64) -> f64) -> SqlResult<Folding> {
+pub(super) fn spread(setup: &AggregateSetup, finish: fn(f64) -> f64) -> SqlResult<AggregateImpl> {
     moments(setup, Some(finish))
 }
 
-fn moments(setup: &Setup, of_variance: Option<fn(f64) -> f64>) -> SqlResult<Folding> {
+fn moments(setup: &AggregateSetup, of_variance: Option<fn(f64) -> f64>) -> SqlResult<AggregateImpl> {
     let is_exact = *setup.input != SqlType::Double;
     let sum = Field::new("SUM", if is_exact { SqlType::decimal(38, 0)? } else { SqlType::Double });
     let fields = [sum, Field::new("COUNT", SqlType::BigInt)].into_iter().chain(of_variance.map(|_| Field::new("M2", SqlType::Double)));
-    Folding::of(SqlType::structure(fields)?, SqlType::Double, Moments { is_exact, of_variance })
+    AggregateImpl::of(SqlType::structure(fields)?, SqlType::Double, Moments { is_exact, of_variance })
 }
 
 /// An exact and an approximate part, of which one is always 0.
@@ -135,9 +135,9 @@ impl Fold for Moments {
     }
 }
 
-pub(super) fn correlation(_: &Setup) -> SqlResult<Folding> {
+pub(super) fn correlation(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
     let sums = ["X_SUM", "Y_SUM", "X_SQUARED_SUM", "Y_SQUARED_SUM", "XY_SUM"].map(|name| Field::new(name, SqlType::Double));
-    Folding::of(SqlType::structure(sums.into_iter().chain([Field::new("COUNT", SqlType::BigInt)]))?, SqlType::Double, Correlation)
+    AggregateImpl::of(SqlType::structure(sums.into_iter().chain([Field::new("COUNT", SqlType::BigInt)]))?, SqlType::Double, Correlation)
 }
 
 struct Correlation;

@@ -7,12 +7,12 @@ use ottla_sql_language::{Field, SqlError, SqlResult, SqlType, Value};
 
 use crate::arguments::{Arguments, items};
 use crate::failure::Outcome;
-use crate::function::{Fold, Folding, Setup};
+use crate::function::{Fold, AggregateImpl, AggregateSetup};
 use crate::java::compare;
 use crate::limits::replace_state;
 
-pub(super) fn extreme(setup: &Setup, wanted: Ordering) -> SqlResult<Folding> {
-    Folding::of(setup.input.clone(), setup.input.clone(), Extreme(wanted))
+pub(super) fn extreme(setup: &AggregateSetup, wanted: Ordering) -> SqlResult<AggregateImpl> {
+    AggregateImpl::of(setup.input.clone(), setup.input.clone(), Extreme(wanted))
 }
 
 struct Extreme(Ordering);
@@ -34,7 +34,7 @@ impl Fold for Extreme {
     }
 }
 
-pub(super) fn top(setup: &Setup, is_distinct: bool) -> SqlResult<Folding> {
+pub(super) fn top(setup: &AggregateSetup, is_distinct: bool) -> SqlResult<AggregateImpl> {
     let k =
         usize::try_from(setup.literals.integer_or(0, 0)).ok().filter(|k| *k > 0).ok_or_else(|| SqlError::new("k must be 1 or greater"))?;
     let others = setup.others.iter().enumerate().map(|(index, other)| Field::new(format!("col{index}"), other.clone()));
@@ -42,7 +42,7 @@ pub(super) fn top(setup: &Setup, is_distinct: bool) -> SqlResult<Folding> {
         [] => setup.input.clone(),
         _ => SqlType::structure([Field::new("sort_col", setup.input.clone())].into_iter().chain(others))?,
     };
-    Folding::of(SqlType::array(item.clone()), SqlType::array(item), Top { k, is_distinct })
+    AggregateImpl::of(SqlType::array(item.clone()), SqlType::array(item), Top { k, is_distinct })
 }
 
 /// The state is in descending order. Of equal values the earlier stands first.

@@ -6,15 +6,15 @@ use ottla_sql_language::{SqlResult, SqlType, Value};
 use crate::arguments::Arguments;
 use crate::decimal;
 use crate::failure::{Failure, Outcome};
-use crate::function::{Fold, Folding, Setup};
+use crate::function::{Fold, AggregateImpl, AggregateSetup};
 
-pub(super) fn count(_: &Setup) -> SqlResult<Folding> {
-    Folding::of(SqlType::BigInt, SqlType::BigInt, Sum { sql_type: SqlType::BigInt, counts: true })
+pub(super) fn count(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
+    AggregateImpl::of(SqlType::BigInt, SqlType::BigInt, Sum { sql_type: SqlType::BigInt, counts: true })
 }
 
-pub(super) fn sum(setup: &Setup) -> SqlResult<Folding> {
+pub(super) fn sum(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     let sql_type = if let SqlType::Array(item) = setup.input { &**item } else { setup.input };
-    Folding::of(sql_type.clone(), sql_type.clone(), Sum { sql_type: sql_type.clone(), counts: false })
+    AggregateImpl::of(sql_type.clone(), sql_type.clone(), Sum { sql_type: sql_type.clone(), counts: false })
 }
 
 struct Sum {

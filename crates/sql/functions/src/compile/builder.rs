@@ -20,7 +20,7 @@ use crate::settings::Settings;
 pub(super) type Columns = HashMap<Name, (usize, SqlType)>;
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Purpose {
+pub(super) enum CompileMode {
     /// Only the type is wanted. As in ksqlDB, casts and most predicates are then not entered.
     Typing,
     Running,
@@ -31,7 +31,7 @@ pub(super) enum Purpose {
 pub(super) struct Builder<'a> {
     pub(super) columns: &'a Columns,
     pub(super) settings: &'a Settings,
-    pub(super) purpose: Purpose,
+    pub(super) purpose: CompileMode,
     /// The parameters of the enclosing lambdas, from the outermost on.
     pub(super) variables: Vec<(Name, SqlType)>,
     pub(super) used: BTreeSet<usize>,
@@ -51,14 +51,14 @@ impl Builder<'_> {
             ExprKind::Subscript { base, index } => self.subscript(expr, base, index),
             ExprKind::Case { operand, whens, default } => self.case(expr, operand.as_deref(), whens, default.as_deref()),
             ExprKind::Call { name, arguments } => self.call(expr, name, arguments),
-            ExprKind::Cast { to, .. } if self.purpose == Purpose::Typing => Ok(typed(expr, Some(to.clone()))),
+            ExprKind::Cast { to, .. } if self.purpose == CompileMode::Typing => Ok(typed(expr, Some(to.clone()))),
             ExprKind::Not(_)
             | ExprKind::IsNull(_)
             | ExprKind::IsNotNull(_)
             | ExprKind::Between { .. }
             | ExprKind::In { .. }
             | ExprKind::Like { .. }
-                if self.purpose == Purpose::Typing =>
+                if self.purpose == CompileMode::Typing =>
             {
                 Ok(typed(expr, Some(SqlType::Boolean)))
             }
@@ -99,7 +99,7 @@ impl Builder<'_> {
             }
             ExprKind::Like { escape, .. } => predicates::like(expr, first, next()?, *escape),
             ExprKind::Cast { to, .. } => Ok(self.guard(Node { expr, ..first.cast(to, self.cast_mode())? }, &to.to_string())),
-            ExprKind::Logical { .. } if self.purpose == Purpose::Typing => Ok(typed(expr, next()?.sql_type)),
+            ExprKind::Logical { .. } if self.purpose == CompileMode::Typing => Ok(typed(expr, next()?.sql_type)),
             ExprKind::Logical { operator, .. } => {
                 let (left, right, decisive) = (condition(first)?, condition(next()?)?, *operator == LogicalOperator::Or);
                 let code = move |context: &mut Context| {
@@ -123,7 +123,7 @@ impl Builder<'_> {
 
     /// Wraps a subexpression so that an error is reported and yields NULL.
     pub(super) fn guard<'e>(&self, node: Node<'e>, what: &str) -> Node<'e> {
-        if self.purpose != Purpose::Running || !self.settings.nested_errors_are_null || node.constant.is_some() {
+        if self.purpose != CompileMode::Running || !self.settings.nested_errors_are_null || node.constant.is_some() {
             return node;
         }
         let (code, what) = (node.code, format!("Error processing {what}"));

@@ -4,17 +4,17 @@ use ottla_sql_language::ast::{Expr, ExprKind};
 use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, Value};
 use ottla_wire::common::suggest::closest;
 
-use super::builder::{Builder, Purpose, typed};
+use super::builder::{Builder, CompileMode, typed};
 use super::node::{Node, type_text};
 use crate::arguments::Arguments;
 use crate::catalog;
 use crate::context::{Code, Context};
 use crate::failure::{Outcome, fail};
-use crate::function::{Body, Folding, Function, FunctionKind, Setup};
+use crate::function::{Body, AggregateImpl, Function, FunctionKind, AggregateSetup};
 use crate::limits::check_type;
-use crate::signature::{Actual, Bindings, Declared, choose, joined};
+use crate::signature::{ArgType, Bindings, ParamType, choose, joined};
 
-pub(super) struct Call {
+pub(super) struct ResolvedCall {
     pub(super) function: &'static Function,
     pub(super) result: SqlType,
     /// The arguments that are computed for each row.
@@ -37,7 +37,7 @@ pub(super) fn find(name: &str) -> SqlResult<&'static Function> {
 impl Builder<'_> {
     pub(super) fn call<'e>(&mut self, expr: &'e Expr, name: &str, arguments: &'e [Expr]) -> SqlResult<Node<'e>> {
         let function = find(name)?;
-        if self.purpose != Purpose::Typing && function.kind != FunctionKind::Scalar {
+        if self.purpose != CompileMode::Typing && function.kind != FunctionKind::Scalar {
             let kind = if function.kind == FunctionKind::Table { "a table" } else { "an aggregate" };
             return Err(SqlError::new(format!(
                 "Can't find any functions with the name '{name}' that can stand here: it is {kind} function"
@@ -51,7 +51,7 @@ impl Builder<'_> {
         })
     }
 
-    pub(super) fn resolve(&mut self, function: &'static Function, arguments: &[Expr]) -> SqlResult<Call> {
+    pub(super) fn resolve(&mut self, function: &'static Function, arguments: &[Expr]) -> SqlResult<ResolvedCall> {
         // `COUNT(*)` counts a value that is never NULL.
         let any_row = [Expr::literal(1_i64)];
         let arguments = if arguments.is_empty() && function.name == "COUNT" { &any_row } else { arguments };
@@ -59,16 +59,16 @@ impl Builder<'_> {
         for argument in arguments {
             let node = if let ExprKind::Lambda { .. } = argument.kind { typed(argument, None) } else { self.node(argument)? };
             actuals.push(match (&argument.kind, &node.sql_type) {
-                (ExprKind::Lambda { parameters, .. }, _) => Actual::Lambda(parameters.len()),
-                (ExprKind::IntervalUnit(_), _) => Actual::Unit,
-                (_, sql_type) => sql_type.clone().map_or(Actual::Null, Actual::Typed),
+                (ExprKind::Lambda { parameters, .. }, _) => ArgType::Lambda(parameters.len()),
+                (ExprKind::IntervalUnit(_), _) => ArgType::Unit,
+                (_, sql_type) => sql_type.clone().map_or(ArgType::Null, ArgType::Typed),
             });
             nodes.push(node);
         }
         self.bind(function, nodes, &actuals)
     }
 
-    fn bind(&mut self, function: &'static Function, nodes: Vec<Node>, actuals: &[Actual]) -> SqlResult<Call> {
+    fn bind(&mut self, function: &'static Function, nodes: Vec<Node>, actuals: &[ArgType]) -> SqlResult<ResolvedCall> {
         let (signatures, mut bindings) = (function.signatures(), Bindings::default());
         let signature = choose(&function.spelling(), &signatures, actuals, function.kind != FunctionKind::Aggregate)?;
         let (mut values, mut types, mut required, mut lambdas, mut literals) = (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -94,7 +94,7 @@ impl Builder<'_> {
                         (_, ExprKind::Call { name, .. } | ExprKind::Dereference { field: name, .. }) => self.guard(node, name),
                         _ => node,
                     };
-                    required.extend(formal.refuses_null.then(|| (values.len(), formal.name.clone())));
+                    required.extend(formal.rejects_null.then(|| (values.len(), formal.name.clone())));
                     values.push(node.code);
                     types.push(wanted);
                 }
@@ -102,11 +102,11 @@ impl Builder<'_> {
         }
         let result = signature.result.resolve(&bindings)?;
         check_type(&result)?;
-        Ok(Call { function, result, values, types, required, lambdas, literals })
+        Ok(ResolvedCall { function, result, values, types, required, lambdas, literals })
     }
 
-    fn lambda(&mut self, declared: &Declared, parameters: &[Name], body: &Expr, bindings: &mut Bindings) -> SqlResult<Code> {
-        let Declared::Lambda(inputs, result) = declared else { return Err(SqlError::new("A lambda cannot stand here.")) };
+    fn lambda(&mut self, declared: &ParamType, parameters: &[Name], body: &Expr, bindings: &mut Bindings) -> SqlResult<Code> {
+        let ParamType::Lambda(inputs, result) = declared else { return Err(SqlError::new("A lambda cannot stand here.")) };
         let inputs = inputs.iter().map(|input| input.resolve(bindings)).collect::<SqlResult<Vec<_>>>()?;
         let outer = self.variables.len();
         self.variables.extend(parameters.iter().cloned().zip(inputs.iter().cloned()));
@@ -119,7 +119,7 @@ impl Builder<'_> {
         let actual = type_text(body.sql_type.as_ref());
         let given = format!("LAMBDA ({}) => {actual}", joined(&inputs));
         Err(SqlError::new(match (&**result, result.resolve(bindings)) {
-            (Declared::Generic(name), Ok(bound)) => {
+            (ParamType::Generic(name), Ok(bound)) => {
                 format!(
                     "Found invalid instance of generic schema when mapping {declared} to {given}. Cannot map {name} to both {bound} and {actual}"
                 )
@@ -129,14 +129,14 @@ impl Builder<'_> {
     }
 }
 
-impl Call {
-    pub(super) fn folding(&self, builder: &Builder) -> SqlResult<Folding> {
+impl ResolvedCall {
+    pub(super) fn folding(&self, builder: &Builder) -> SqlResult<AggregateImpl> {
         let types = self.types.iter().map(|sql_type| sql_type.clone().or((self.function.name == "COUNT").then_some(SqlType::BigInt)));
         let types = types.collect::<Option<Vec<_>>>().unwrap_or_default();
         let (Body::Aggregate(set_up), Some((input, others))) = (self.function.body, types.split_first()) else {
             return Err(SqlError::new(format!("{} needs arguments with a type. Cast NULL to the type that you mean.", self.function.name)));
         };
-        set_up(&Setup { input, others, literals: Arguments(&self.literals), settings: builder.settings })
+        set_up(&AggregateSetup { input, others, literals: Arguments(&self.literals), settings: builder.settings })
     }
 }
 
@@ -158,8 +158,8 @@ pub(super) fn with_values<R>(
     action(Arguments(values), context)
 }
 
-fn scalar(expr: &Expr, call: Call) -> Node<'_> {
-    let Call { function, result, values, types, required, lambdas, .. } = call;
+fn scalar(expr: &Expr, call: ResolvedCall) -> Node<'_> {
+    let ResolvedCall { function, result, values, types, required, lambdas, .. } = call;
     let prepared = if let Body::Prepared(prepare) = function.body { Some(prepare(&types)) } else { None };
     Node::new(expr, result, move |context| {
         let before = context.held();
@@ -167,7 +167,7 @@ fn scalar(expr: &Expr, call: Call) -> Node<'_> {
             if let Some((_, name)) = required.iter().find(|(position, _)| arguments.get(*position).is_null()) {
                 fail!("Failed to invoke function {}: {name} is NULL", function.name);
             }
-            if !function.sees_null && arguments.0.iter().any(Value::is_null) {
+            if !function.accepts_null && arguments.0.iter().any(Value::is_null) {
                 return Ok(Value::Null);
             }
             let outcome = match (function.body, &prepared) {

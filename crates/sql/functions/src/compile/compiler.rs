@@ -6,14 +6,14 @@ use std::sync::Arc;
 use ottla_sql_language::ast::{Expr, ExprKind};
 use ottla_sql_language::{LogicalSchema, Name, SqlError, SqlResult, SqlType, Value, quoted};
 
-use super::builder::{Builder, Columns, Purpose};
-use super::calls::{Call, find, with_values};
+use super::builder::{Builder, Columns, CompileMode};
+use super::calls::{ResolvedCall, find, with_values};
 use crate::arguments::Arguments;
 use crate::budget::{Budget, Meter, OverBudget};
 use crate::cast::coerce;
 use crate::context::{Code, Context};
 use crate::failure::{Outcome, Report};
-use crate::function::{Body, Folding, FunctionKind};
+use crate::function::{Body, AggregateImpl, FunctionKind};
 use crate::java;
 use crate::settings::Settings;
 
@@ -21,7 +21,7 @@ use crate::settings::Settings;
 pub struct Compiler<'a> {
     columns: Columns,
     settings: &'a Settings,
-    purpose: Purpose,
+    purpose: CompileMode,
 }
 
 impl<'a> Compiler<'a> {
@@ -37,15 +37,15 @@ impl<'a> Compiler<'a> {
         for (index, (name, sql_type)) in columns.into_iter().enumerate() {
             by_name.entry(name.into()).or_insert((index, sql_type));
         }
-        Compiler { columns: by_name, settings, purpose: Purpose::Running }
+        Compiler { columns: by_name, settings, purpose: CompileMode::Running }
     }
 
     /// Uses ksqlDB's pull query semantics: a failed subexpression makes the whole expression NULL.
     pub fn for_pull_query(self) -> Compiler<'a> {
-        Compiler { purpose: Purpose::Pulling, ..self }
+        Compiler { purpose: CompileMode::Pulling, ..self }
     }
 
-    fn builder(&self, purpose: Purpose) -> Builder<'_> {
+    fn builder(&self, purpose: CompileMode) -> Builder<'_> {
         Builder {
             columns: &self.columns,
             settings: self.settings,
@@ -59,7 +59,7 @@ impl<'a> Compiler<'a> {
     /// Returns the type of `expression`, which may call aggregate and table functions. As in ksqlDB, it
     /// does not look into casts and most predicates, so [`Compiler::compile`] can still refuse it.
     pub fn type_of(&self, expression: &Expr) -> SqlResult<Option<SqlType>> {
-        Ok(self.builder(Purpose::Typing).node(expression)?.sql_type)
+        Ok(self.builder(CompileMode::Typing).node(expression)?.sql_type)
     }
 
     /// Compiles a scalar expression. `role` is what errors call it: `Select`, `Predicate` and so on.
@@ -67,7 +67,7 @@ impl<'a> Compiler<'a> {
         let mut builder = self.builder(self.purpose);
         builder.keeps_scales = role == "Select";
         let node = builder.node(expression).map_err(|error| {
-            let role = if self.purpose == Purpose::Pulling { "expression" } else { role };
+            let role = if self.purpose == CompileMode::Pulling { "expression" } else { role };
             let cause = error.message.strip_suffix('.').unwrap_or(&error.message);
             SqlError { message: format!("Invalid {role}: {cause}. expression: {expression}"), ..error }
         })?;
@@ -91,7 +91,7 @@ impl<'a> Compiler<'a> {
     }
 
     pub fn table_function(&self, call: &Expr) -> SqlResult<TableFunction> {
-        let (Call { function, result, values, .. }, builder) = self.resolve(call, FunctionKind::Table)?;
+        let (ResolvedCall { function, result, values, .. }, builder) = self.resolve(call, FunctionKind::Table)?;
         let Body::Table(body) = function.body else { return Err(SqlError::new(format!("{call} is not a table function."))) };
         Ok(TableFunction {
             name: function.name,
@@ -104,7 +104,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// A failure of an argument makes that argument NULL, as if an earlier step had computed it.
-    fn resolve(&self, call: &Expr, kind: FunctionKind) -> SqlResult<(Call, Builder<'_>)> {
+    fn resolve(&self, call: &Expr, kind: FunctionKind) -> SqlResult<(ResolvedCall, Builder<'_>)> {
         let mut builder = self.builder(self.purpose);
         let resolved = match &call.kind {
             ExprKind::Call { name, arguments } if find(name)?.kind == kind => builder.resolve(find(name)?, arguments),
@@ -164,7 +164,7 @@ impl Compiled {
 /// A compiled aggregate call. Cheap to clone.
 #[derive(Clone)]
 pub struct Aggregate {
-    folding: Folding,
+    folding: AggregateImpl,
     arguments: Arc<[Code]>,
     columns: Arc<[usize]>,
     budget: Arc<Budget>,

@@ -18,7 +18,7 @@ use crate::failure::{Failure, Outcome, fail};
 use crate::{decimal, java};
 
 /// An operator with its right side.
-struct Test {
+struct Comparand {
     operator: ComparisonOperator,
     right: Code,
     /// The value of `right`, if it is the same for every row.
@@ -30,7 +30,7 @@ struct Test {
 }
 
 pub(super) fn comparison<'e>(expr: &'e Expr, left: Node, tests: &[(ComparisonOperator, Node)]) -> SqlResult<Node<'e>> {
-    let tests = tests.iter().map(|(operator, right)| Test::new(&left, *operator, right)).collect::<SqlResult<Vec<_>>>()?;
+    let tests = tests.iter().map(|(operator, right)| Comparand::new(&left, *operator, right)).collect::<SqlResult<Vec<_>>>()?;
     // Most conditions compare a column with a constant, which needs a copy of neither.
     let (column, left) = (left.column, left.code);
     Ok(Node::new(expr, SqlType::Boolean, move |context| {
@@ -44,7 +44,7 @@ pub(super) fn comparison<'e>(expr: &'e Expr, left: Node, tests: &[(ComparisonOpe
 }
 
 #[inline(always)]
-fn all_hold(tests: &[Test], left: &Value, context: &mut Context) -> Outcome<bool> {
+fn all_hold(tests: &[Comparand], left: &Value, context: &mut Context) -> Outcome<bool> {
     for test in tests {
         let holds = match &test.constant {
             Some(right) => test.holds(left, right, context)?,
@@ -57,8 +57,8 @@ fn all_hold(tests: &[Test], left: &Value, context: &mut Context) -> Outcome<bool
     Ok(true)
 }
 
-impl Test {
-    fn new(left: &Node, operator: ComparisonOperator, right: &Node) -> SqlResult<Test> {
+impl Comparand {
+    fn new(left: &Node, operator: ComparisonOperator, right: &Node) -> SqlResult<Comparand> {
         use ComparisonOperator::{
             Equal, GreaterThan, GreaterThanOrEqual, IsDistinctFrom, IsNotDistinctFrom, LessThan, LessThanOrEqual, NotEqual,
         };
@@ -103,7 +103,7 @@ impl Test {
         let time = [left_type, right_type].into_iter().find(|side| side.is_time()).cloned();
         let converted = converts.then(|| right.cast(left_type, Mode::Explicit)).transpose()?;
         let Node { code, constant, .. } = converted.as_ref().unwrap_or(right);
-        Ok(Test {
+        Ok(Comparand {
             operator,
             right: code.clone(),
             constant: constant.clone(),

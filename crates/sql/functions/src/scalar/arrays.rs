@@ -15,20 +15,20 @@ use crate::limits::{self, push};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "ARRAY":
     "ARRAY_CONCAT" ["ARRAY<T> left, ARRAY<T> right -> ARRAY<T>"] "Appends the second array to the first. The result is NULL only if both are."
-        Plain(concat).seeing_null();
+        Plain(concat).accepting_null();
     "ARRAY_CONTAINS" ["ARRAY<T> array, T val -> BOOLEAN"] "Returns whether an array has an element."
-        Plain(|a| Ok(a.items(0).contains(a.get(1)).into())).seeing_null().in_upper_case();
+        Plain(|a| Ok(a.items(0).contains(a.get(1)).into())).accepting_null().in_upper_case();
     "ARRAY_DISTINCT" ["ARRAY<T> input -> ARRAY<T>"] "Keeps only the first of equal elements." Plain(|a| distinct(a.items(0).iter()));
     "ARRAY_EXCEPT" ["ARRAY<T> left, ARRAY<T> right -> ARRAY<T>"] "Returns the distinct elements of the first array that the second lacks."
         Plain(|a| by_membership(a, false));
     "ARRAY_INTERSECT" ["ARRAY<T> left, ARRAY<T> right -> ARRAY<T>"] "Returns the distinct elements that both arrays have."
         Plain(|a| by_membership(a, true));
     "ARRAY_JOIN" ["ARRAY<T> array -> VARCHAR", "ARRAY<T> array, VARCHAR delimiter -> VARCHAR"]
-        "Joins booleans, numbers or strings with a delimiter, or with commas." Plain(join).seeing_null().in_upper_case();
+        "Joins booleans, numbers or strings with a delimiter, or with commas." Plain(join).accepting_null().in_upper_case();
     "ARRAY_LENGTH" ["ARRAY<T> array -> INT"] "Returns the number of elements." Plain(|a| Ok(count(a.items(0).len()))).in_upper_case();
     "ARRAY_MAX" ["ARRAY<T> input -> T"] "Returns the largest element that is not NULL." Plain(|a| java::extreme(a.items(0), Ordering::Greater));
     "ARRAY_MIN" ["ARRAY<T> input -> T"] "Returns the smallest element that is not NULL." Plain(|a| java::extreme(a.items(0), Ordering::Less));
-    "ARRAY_REMOVE" ["ARRAY<T> array, T victim -> ARRAY<T>"] "Removes every element that equals a value." Plain(remove).seeing_null();
+    "ARRAY_REMOVE" ["ARRAY<T> array, T victim -> ARRAY<T>"] "Removes every element that equals a value." Plain(remove).accepting_null();
     "ARRAY_SORT" ["ARRAY<T> input -> ARRAY<T>", "ARRAY<T> input, VARCHAR direction -> ARRAY<T>"]
         "Sorts in the direction 'ASC', or 'DESC' if that is given. NULLs come last." Plain(sort);
     "ARRAY_UNION" ["ARRAY<T> left, ARRAY<T> right -> ARRAY<T>"] "Returns the distinct elements of both arrays."
@@ -37,7 +37,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "ARRAY":
         "Returns the numbers from start to end, both included." Lambda(series).in_upper_case();
     "SLICE" ["ARRAY<T> in, INT from, INT to -> ARRAY<T>"]
         "Returns the elements between two positions, both included. A NULL position stands for that end of the array."
-        Plain(slice).seeing_null();
+        Plain(slice).accepting_null();
 };
 
 fn concat(arguments: Arguments) -> Outcome {

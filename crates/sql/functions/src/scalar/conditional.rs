@@ -8,11 +8,11 @@ use crate::function::{Function, functions};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "CONDITIONAL":
     "COALESCE" ["T first, T... others -> T"] "Returns the first argument that is not NULL."
-        Plain(first_present).seeing_null().in_upper_case();
+        Plain(first_present).accepting_null().in_upper_case();
     "IFNULL" ["T expression, T altValue -> T"] "Returns the first argument, or the second if the first is NULL."
-        Plain(first_present).seeing_null().in_upper_case();
+        Plain(first_present).accepting_null().in_upper_case();
     "NULLIF" ["T expr1, T expr2 -> T"] "Returns the first argument, or NULL if it equals the second."
-        Plain(|a| Ok(if a.get(0) == a.get(1) { Value::Null } else { a.get(0).clone() })).seeing_null().in_upper_case();
+        Plain(|a| Ok(if a.get(0) == a.get(1) { Value::Null } else { a.get(0).clone() })).accepting_null().in_upper_case();
 };
 
 pub(crate) const OTHERS: &[Function] = functions! { "OTHER":

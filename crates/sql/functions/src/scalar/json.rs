@@ -10,7 +10,7 @@ use crate::cache::Cache;
 use crate::failure::{Failure, Outcome, fail};
 use crate::function::{Function, Prepared, functions};
 use crate::java;
-use crate::limits::{check_bytes, push, push_list, weigh_element};
+use crate::limits::{check_bytes, push, push_list, add_element_size};
 use crate::time::{date_text, time_text, timestamp_text};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "JSON":
@@ -18,9 +18,9 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "JSON":
         "Returns what stands at a path such as '$.lines[0].price' or '$[\"unit price\"]': a string without its quotes, anything else as JSON."
         Prepared(|_| extract());
     "IS_JSON_STRING" ["VARCHAR input -> BOOLEAN"] "Returns whether a string begins with a valid JSON value."
-        Plain(|a| Ok(matches!(parse(a.text_or(0, "")), Ok(Some(_))).into())).seeing_null().in_upper_case();
+        Plain(|a| Ok(matches!(parse(a.text_or(0, "")), Ok(Some(_))).into())).accepting_null().in_upper_case();
     "JSON_ARRAY_CONTAINS" ["VARCHAR! jsonArray, T val -> BOOLEAN"] "Returns whether a JSON array has a number, string, boolean or null."
-        Plain(contains).seeing_null().in_upper_case();
+        Plain(contains).accepting_null().in_upper_case();
     "JSON_ARRAY_LENGTH" ["VARCHAR jsonArray -> INT"] "Returns the number of elements of a JSON array, and NULL for other JSON."
         Plain(|a| Ok(if let Some(Json::Array(items)) = parse(a.text(0)?)? { count(items.len()) } else { Value::Null })).in_upper_case();
     "JSON_CONCAT" ["VARCHAR... jsonStrings -> VARCHAR"]
@@ -31,7 +31,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "JSON":
     "JSON_RECORDS" ["VARCHAR jsonObj -> MAP<VARCHAR, VARCHAR>"]
         "Returns the members of a JSON object: strings without their quotes, anything else as JSON." Plain(records).in_upper_case();
     "TO_JSON_STRING" ["T input -> VARCHAR"] "Converts any value to JSON, with the members of objects sorted by name."
-        Prepared(to_json).seeing_null().in_upper_case();
+        Prepared(to_json).accepting_null().in_upper_case();
 };
 
 fn extract() -> Prepared {
@@ -109,7 +109,7 @@ fn items(arguments: Arguments) -> Outcome {
     let mut size = 0;
     let texts = items.into_iter().map(|item| {
         let text = Value::from(printed(item, false)?);
-        weigh_element(&text, &mut size).map(|()| text)
+        add_element_size(&text, &mut size).map(|()| text)
     });
     texts.collect::<Outcome<_>>().map(Value::Array)
 }

@@ -9,13 +9,13 @@ use crate::context::{Code, Context};
 use crate::failure::{Failure, Outcome, fail};
 use crate::function::{Function, functions};
 use crate::java::in_map_order;
-use crate::limits::{weigh, weigh_element};
+use crate::limits::{add_size, add_element_size};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "LAMBDA":
     "FILTER" ["ARRAY<T> array, (T)BOOLEAN function -> ARRAY<T>", "MAP<K, V> map, (K, V)BOOLEAN biFunction -> MAP<K, V>"]
         "Keeps the elements or entries for which the lambda is true." Lambda(filter);
     "REDUCE" ["ARRAY<T> list, S initialState, (S, T)S biFunction -> S", "MAP<K, V> map, S initialState, (S, K, V)S triFunction -> S"]
-        "Folds the elements or entries into one value: the lambda makes each state from the one before." Lambda(reduce).seeing_null();
+        "Folds the elements or entries into one value: the lambda makes each state from the one before." Lambda(reduce).accepting_null();
     "TRANSFORM" ["ARRAY<T> array, (T)R function -> ARRAY<R>", "MAP<K, V> map, (K, V)R biFunction1, (K, V)T biFunction2 -> MAP<R, T>"]
         "Replaces each element by the lambda's result. For a map, one lambda makes the keys and another the values." Lambda(transform);
 };
@@ -71,14 +71,14 @@ fn transform(arguments: Arguments, lambdas: &[Code], context: &mut Context) -> O
         let mut made = Entries::new();
         for (key, value) in entries.iter() {
             let (key, value) = (context.call(of_key, &[key, value])?, context.call(of_value, &[key, value])?);
-            weigh_element(&key, &mut size).and_then(|()| weigh(&value, &mut size))?;
+            add_element_size(&key, &mut size).and_then(|()| add_size(&value, &mut size))?;
             insert(&mut made, key, value)?;
         }
         return Ok(Value::Map(Arc::new(made)));
     }
     let made = arguments.items(0).iter().map(|item| {
         let item = context.call(&lambdas[0], &[item])?;
-        weigh_element(&item, &mut size).map(|()| item)
+        add_element_size(&item, &mut size).map(|()| item)
     });
     made.collect::<Outcome<_>>().map(Value::Array)
 }

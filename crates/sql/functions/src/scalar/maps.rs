@@ -18,7 +18,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "MAP":
         Plain(|a| Ok(Value::array(in_map_order(a.map(0)?).into_iter().map(|(key, _)| key.clone()))));
     "MAP_UNION" ["MAP<VARCHAR, T> map1, MAP<VARCHAR, T> map2 -> MAP<VARCHAR, T>"]
         "Returns the entries of both maps, and the second's where both have a key. The result is NULL only if both are."
-        Plain(union).seeing_null();
+        Plain(union).accepting_null();
     "MAP_VALUES" ["MAP<VARCHAR, T> input -> ARRAY<T>"] "Returns the values, in the order of MAP_KEYS."
         Plain(|a| Ok(Value::array(in_map_order(a.map(0)?).into_iter().map(|(_, value)| value.clone()))));
 };

@@ -29,9 +29,9 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "MATHEMATICAL":
     "FLOOR" ["INT|BIGINT|DOUBLE|DECIMAL: # val -> #"] "Rounds down to a whole number."
         Plain(|a| whole(a, f64::floor, RoundingMode::Floor)).spelled("Floor");
     "GREATEST" ["INT|BIGINT|DOUBLE|DECIMAL|VARCHAR|BYTES|DATE|TIME|TIMESTAMP: # val, #... vals -> #"]
-        "Returns the largest argument that is not NULL." Plain(|a| java::extreme(a.0, Ordering::Greater)).seeing_null();
+        "Returns the largest argument that is not NULL." Plain(|a| java::extreme(a.0, Ordering::Greater)).accepting_null();
     "LEAST" ["INT|BIGINT|DOUBLE|DECIMAL|VARCHAR|BYTES|DATE|TIME|TIMESTAMP: # val, #... vals -> #"]
-        "Returns the smallest argument that is not NULL." Plain(|a| java::extreme(a.0, Ordering::Less)).seeing_null();
+        "Returns the smallest argument that is not NULL." Plain(|a| java::extreme(a.0, Ordering::Less)).accepting_null();
     "LN" ["INT|BIGINT|DOUBLE: # value -> DOUBLE"] "Returns the natural logarithm." Plain(|a| apply(a, f64::ln));
     "LOG" ["INT|BIGINT|DOUBLE: # value -> DOUBLE", "INT|BIGINT|DOUBLE: # base, # value -> DOUBLE"]
         "Returns the logarithm to a base, or the natural one." Plain(log);
@@ -59,7 +59,7 @@ pub(crate) const OTHERS: &[Function] = functions! { "OTHER":
     "GEO_DISTANCE" [
         "DOUBLE! lat1, DOUBLE! lon1, DOUBLE! lat2, DOUBLE! lon2 -> DOUBLE",
         "DOUBLE! lat1, DOUBLE! lon1, DOUBLE! lat2, DOUBLE! lon2, VARCHAR units -> DOUBLE"
-    ] "Returns the distance between two points on the globe, in kilometres or with 'miles' in miles." Plain(geo_distance).seeing_null();
+    ] "Returns the distance between two points on the globe, in kilometres or with 'miles' in miles." Plain(geo_distance).accepting_null();
 };
 
 fn apply(arguments: Arguments, function: fn(f64) -> f64) -> Outcome {

@@ -1,13 +1,13 @@
 //! The functions with regular expressions, which have Java's syntax.
 
 use ottla_sql_language::Value;
-use ottla_wire::internal::java::regex::{Found, MissingGroup, Regex};
+use ottla_wire::internal::java::regex::{RegexMatch, MissingGroup, Regex};
 
 use crate::arguments::Arguments;
 use crate::cache::Cache;
 use crate::failure::{Failure, Outcome, fail};
 use crate::function::{Function, Prepared, functions};
-use crate::limits::{push, weigh_element};
+use crate::limits::{push, add_element_size};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "REGULAR EXPRESSION":
     "REGEXP_EXTRACT" ["VARCHAR pattern, VARCHAR input -> VARCHAR", "VARCHAR pattern, VARCHAR input, INT group -> VARCHAR"]
@@ -26,7 +26,7 @@ fn with_pattern(index: usize, body: fn(&Regex, Arguments) -> Outcome) -> Prepare
     Box::new(move |arguments| patterns.with(arguments.text(index)?, |pattern| body(pattern, arguments)))
 }
 
-fn matches<'a>(pattern: &'a Regex, text: &'a str) -> impl Iterator<Item = Outcome<Found<'a>>> {
+fn matches<'a>(pattern: &'a Regex, text: &'a str) -> impl Iterator<Item = Outcome<RegexMatch<'a>>> {
     pattern.find_all(text).map(|found| found.map_err(|_| Failure::new("The regular expression needs too much backtracking")))
 }
 
@@ -46,7 +46,7 @@ fn extract_all(pattern: &Regex, arguments: Arguments) -> Outcome {
     let (mut all, mut size) = (Vec::new(), 0);
     for found in matches(pattern, arguments.text(1)?) {
         let value = Value::from(found?.groups.get(group).copied().flatten());
-        weigh_element(&value, &mut size)?;
+        add_element_size(&value, &mut size)?;
         all.push(value);
     }
     Ok(Value::array(all))
@@ -72,7 +72,7 @@ fn split(pattern: &Regex, arguments: Arguments) -> Outcome {
         // An empty match at the start of the text gives no empty part.
         if place.end > 0 {
             let part = Value::from(text.get(start..place.start).unwrap_or(""));
-            weigh_element(&part, &mut size)?;
+            add_element_size(&part, &mut size)?;
             parts.push(part);
             start = place.end;
         }

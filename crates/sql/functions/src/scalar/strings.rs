@@ -17,19 +17,19 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "STRING":
     "CHR" ["INT decimalCode -> VARCHAR", "VARCHAR utf16Code -> VARCHAR"]
         "Returns the character with a code point, or with an escape such as '\\u00e9'." Plain(character).spelled("Chr");
     "CONCAT" ["VARCHAR|BYTES: #... inputs -> #"] "Joins its arguments, and leaves out NULLs."
-        Prepared(|types| joiner(types, false)).seeing_null();
+        Prepared(|types| joiner(types, false)).accepting_null();
     "CONCAT_WS" ["VARCHAR|BYTES: #... inputs -> #"] "Joins the other arguments with the first between them, and leaves out NULLs."
-        Prepared(|types| joiner(types, true)).seeing_null();
+        Prepared(|types| joiner(types, true)).accepting_null();
     "ELT" ["INT! n, VARCHAR... args -> VARCHAR"] "Returns the nth of the strings, or NULL if there are not so many."
-        Plain(|a| Ok(usize::try_from(a.integer(0)?).ok().filter(|n| *n > 0).map(|n| a.get(n).clone()).into())).seeing_null();
+        Plain(|a| Ok(usize::try_from(a.integer(0)?).ok().filter(|n| *n > 0).map(|n| a.get(n).clone()).into())).accepting_null();
     "FIELD" ["VARCHAR str, VARCHAR... args -> INT"] "Returns the position of the first string among the others, or 0."
-        Plain(|a| Ok(count((1..a.0.len()).find(|n| !a.get(0).is_null() && a.get(*n) == a.get(0)).unwrap_or(0)))).seeing_null();
+        Plain(|a| Ok(count((1..a.0.len()).find(|n| !a.get(0).is_null() && a.get(*n) == a.get(0)).unwrap_or(0)))).accepting_null();
     "INITCAP" ["VARCHAR str -> VARCHAR"] "Puts the first letter of each word in upper case and the others in lower case." Plain(initial_capitals);
     "INSTR" [
         "VARCHAR str, VARCHAR substring -> INT",
         "VARCHAR str, VARCHAR substring, INT! position -> INT",
         "VARCHAR str, VARCHAR substring, INT! position, INT! occurrence -> INT"
-    ] "Returns the position of a substring, or 0. A negative position searches backwards from the end." Plain(position).seeing_null();
+    ] "Returns the position of a substring, or 0. A negative position searches backwards from the end." Plain(position).accepting_null();
     "LCASE" ["VARCHAR input -> VARCHAR"] "Converts to lower case." Plain(|a| Ok(a.text(0)?.to_lowercase().into()));
     "LEN" ["VARCHAR|BYTES: # input -> INT"] "Returns the number of bytes, or of characters, where those beyond U+FFFF count twice."
         Plain(|a| Ok(count(length_of(a.get(0)))));
@@ -37,15 +37,15 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "STRING":
         Plain(|a| pad(a, true)).spelled("LPad");
     "MASK" ["VARCHAR input -> VARCHAR", "VARCHAR input, VARCHAR upper, VARCHAR lower, VARCHAR digit, VARCHAR other -> VARCHAR"]
         "Replaces capitals by X, small letters by x, digits by n and the rest by -, or by the given masks. A NULL mask keeps the character."
-        Plain(|a| mask(a, 1, |_, all| (0, all))).seeing_null();
+        Plain(|a| mask(a, 1, |_, all| (0, all))).accepting_null();
     "MASK_KEEP_LEFT" ["VARCHAR input, INT! numChars -> VARCHAR", MASKED_PART] "Masks all but the first characters, as MASK does."
-        Plain(|a| mask(a, 2, |some, all| (some, all))).seeing_null();
+        Plain(|a| mask(a, 2, |some, all| (some, all))).accepting_null();
     "MASK_KEEP_RIGHT" ["VARCHAR input, INT! numChars -> VARCHAR", MASKED_PART] "Masks all but the last characters, as MASK does."
-        Plain(|a| mask(a, 2, |some, all| (0, all - some))).seeing_null();
+        Plain(|a| mask(a, 2, |some, all| (0, all - some))).accepting_null();
     "MASK_LEFT" ["VARCHAR input, INT! numChars -> VARCHAR", MASKED_PART] "Masks the first characters, as MASK does."
-        Plain(|a| mask(a, 2, |some, _| (0, some))).seeing_null();
+        Plain(|a| mask(a, 2, |some, _| (0, some))).accepting_null();
     "MASK_RIGHT" ["VARCHAR input, INT! numChars -> VARCHAR", MASKED_PART] "Masks the last characters, as MASK does."
-        Plain(|a| mask(a, 2, |some, all| (all - some, all))).seeing_null();
+        Plain(|a| mask(a, 2, |some, all| (all - some, all))).accepting_null();
     "REPLACE" ["VARCHAR str, VARCHAR oldStr, VARCHAR newStr -> VARCHAR"] "Replaces every occurrence of a substring." Plain(replace);
     "RPAD" ["VARCHAR|BYTES: # input, INT targetLen, # padding -> #"] "Fills up to a length on the right, or cuts off the end."
         Plain(|a| pad(a, false)).spelled("RPad");

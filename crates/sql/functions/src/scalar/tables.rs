@@ -5,7 +5,7 @@ use ottla_sql_language::Value;
 use crate::arguments::Arguments;
 use crate::failure::Outcome;
 use crate::function::{Function, functions};
-use crate::limits::weigh_element;
+use crate::limits::add_element_size;
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "TABLE":
     "CUBE_EXPLODE" ["ARRAY<T> columns -> ARRAY<T>"] "Gives a row for each way to replace some of an array's elements by NULL." Table(cube);
@@ -19,7 +19,7 @@ fn cube(arguments: Arguments) -> Outcome<Vec<Value>> {
     let (mut rows, mut row, mut size) = (Vec::new(), vec![Value::Null; columns.len()], 0);
     loop {
         let next = Value::array(row.iter().cloned());
-        weigh_element(&next, &mut size)?;
+        add_element_size(&next, &mut size)?;
         rows.push(next);
         let Some(lowest) = row.iter().zip(columns).rposition(|(shown, column)| shown.is_null() && !column.is_null()) else {
             return Ok(rows);

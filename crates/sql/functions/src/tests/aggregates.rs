@@ -109,7 +109,7 @@ fn many_distinct_values_are_estimated_in_a_state_of_fixed_size() {
 }
 
 #[test]
-fn a_limit_and_a_literal_are_obeyed() {
+fn limits_and_literal_arguments_are_applied() {
     let settings = Settings::from_properties([("ksql.functions.collect_list.limit", "2")]).unwrap();
     let compile = |sql| compiler(&settings).aggregate(&parse_expression(sql).unwrap());
     let list = compile("COLLECT_LIST(I)").unwrap();

@@ -23,7 +23,7 @@ fn a_value_that_would_be_too_large_is_a_failure() {
 }
 
 #[test]
-fn lambdas_inside_lambdas_end() {
+fn nested_lambdas_hit_the_work_limit() {
     let sql = "TRANSFORM(ARRAY[REPLACE(LPAD('', 1000, 'a'), 'a', LPAD('', 9000, 'a'))], X => FILTER(GENERATE_SERIES(1, 9000), Y => IFNULL(LEN(X), 0) < 0))";
     assert!(run(sql).ends_with("more than the limit of 256 MiB for one row"));
     let doubling = (0..30).fold("A".to_owned(), |inner, _| format!("TRANSFORM({inner}, X => STRUCT(P := X, Q := X))"));
@@ -39,7 +39,7 @@ fn the_deepest_expression_fits_the_stack_of_a_thread() {
     }
 }
 
-fn awkward(type_name: &str) -> &'static [&'static str] {
+fn edge_values(type_name: &str) -> &'static [&'static str] {
     match type_name {
         "INT" => &["I", "0", "-1", "3", "2147483647", "-2147483648"],
         "BIGINT" => &["L", "9223372036854775807", "-9223372036854775808"],
@@ -59,11 +59,11 @@ fn awkward(type_name: &str) -> &'static [&'static str] {
 }
 
 #[test]
-fn no_function_panics_at_awkward_arguments() {
+fn no_function_panics_on_edge_values() {
     let (settings, mut compiled) = (Settings::default(), 0);
     for function in functions().iter().filter(|function| function.kind == FunctionKind::Scalar) {
         for variant in function.variants() {
-            let choices: Vec<_> = variant.parameters.iter().map(|parameter| awkward(&parameter.type_name)).collect();
+            let choices: Vec<_> = variant.parameters.iter().map(|parameter| edge_values(&parameter.type_name)).collect();
             let all: usize = choices.iter().map(|choice| choice.len()).product();
             // A step that shares no factor with the lengths reaches every value of every parameter.
             for mut index in (0..all.min(60)).map(|turn| turn * 9973 % all) {

@@ -6,7 +6,7 @@ use super::{check, compiler, run, run_with, text};
 use crate::{Compiler, Meter, Settings, resolve_constant};
 
 #[test]
-fn arithmetic_is_javas() {
+fn arithmetic_matches_java() {
     check(
         "2147483647 + 1 ==> -2147483648
         2147483647 + 2147483648 ==> 4294967295
@@ -96,7 +96,7 @@ fn values_of_different_types_are_compared() {
 }
 
 #[test]
-fn casts_round_cut_or_fail() {
+fn casts_round_truncate_or_fail() {
     check(
         "CAST(4294967297 AS INT) ==> 1
         CAST(1e30 AS INT) ==> 2147483647
@@ -136,7 +136,7 @@ fn constructors_subscripts_and_cases() {
 }
 
 #[test]
-fn a_failing_part_is_null_unless_that_is_turned_off() {
+fn failed_subexpression_is_null_unless_disabled() {
     let sql = "ARRAY[1 / 0, 2]";
     assert_eq!(run_with(sql, &[], &Settings::default()), "[null, 2] !Error processing array item: / by zero");
     let strict = Settings::from_properties([("ksql.nested.error.set.null", "false")]).unwrap();
@@ -177,7 +177,7 @@ fn an_error_points_at_the_innermost_expression_and_columns_are_listed() {
 }
 
 #[test]
-fn an_inserted_value_loses_nothing() {
+fn insert_coercion_is_lossless() {
     let insert = |sql: &str, to: &str| {
         let to: SqlType = parse_type(to, &NoTypes).unwrap();
         let value =
@@ -195,7 +195,7 @@ fn an_inserted_value_loses_nothing() {
 }
 
 #[test]
-fn a_decimal_with_too_few_places_is_the_same_key_as_one_with_all() {
+fn decimal_keys_are_normalized_to_the_column_scale() {
     let (settings, mut row) = (Settings::default(), vec![Value::Null; 5]);
     row.push("1.5".parse::<bigdecimal::BigDecimal>().unwrap().into());
     let key = compiler(&settings).compile(&parse_expression("N").unwrap(), "Group By").unwrap();
@@ -226,7 +226,7 @@ fn decimals_of_one_value_are_equal_at_any_scale_and_depth() {
 }
 
 #[test]
-fn decimals_agree_with_the_table_of_java() {
+fn decimals_match_java_reference_results() {
     for line in include_str!("../../../../../tests/golden/decimals/cases.jsonl").lines() {
         let java: serde_json::Value = serde_json::from_str(line).unwrap();
         let input = java["input"].as_str().unwrap();

@@ -86,7 +86,7 @@ fn bytes() {
 }
 
 #[test]
-fn regular_expressions_are_javas() {
+fn regular_expressions_match_java() {
     check(
         r"REGEXP_EXTRACT('(a)|(b)', 'b', 1) ==> null
         REGEXP_EXTRACT('\d+', '٣45') ==> 45

@@ -66,7 +66,7 @@ fn patterns_read_as_in_java() {
 }
 
 #[test]
-fn a_change_of_the_clocks_takes_the_offset_before_it() {
+fn dst_transition_uses_the_earlier_offset() {
     check(
         "PARSE_TIMESTAMP('2024-03-31 02:30', 'yyyy-MM-dd HH:mm', 'Europe/Paris') ==> 2024-03-31T01:30:00.000
         PARSE_TIMESTAMP('2024-10-27 02:30', 'yyyy-MM-dd HH:mm', 'Europe/Paris') ==> 2024-10-27T00:30:00.000
@@ -82,7 +82,7 @@ fn call(sql: &str, texts: &[&str]) -> Option<String> {
 }
 
 #[test]
-fn patterns_agree_with_the_tables_of_java() {
+fn patterns_match_java_reference_results() {
     for line in include_str!("../../../../../tests/golden/dates/format.jsonl").lines() {
         let (pattern, zone, ms, _, text): (String, String, i64, Option<String>, Option<String>) = serde_json::from_str(line).unwrap();
         assert_eq!(call(&format!("FORMAT_TIMESTAMP(FROM_UNIXTIME({ms}), {{}}, {{}})"), &[&pattern, &zone]), text, "{line}");

@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::error::{Place, SqlResult};
+use crate::error::{Span, SqlResult};
 use crate::name::Name;
 use crate::types::SqlType;
 use crate::value::Value;
@@ -10,13 +10,13 @@ use crate::value::Value;
 #[derive(Clone, Debug, Eq)]
 pub struct Identifier {
     pub name: Name,
-    pub place: Place,
+    pub place: Span,
 }
 
 impl Identifier {
     /// Creates an identifier without a source position.
     pub fn new(name: impl Into<Name>) -> Self {
-        Self { name: name.into(), place: Place::default() }
+        Self { name: name.into(), place: Span::default() }
     }
 }
 
@@ -30,7 +30,7 @@ impl PartialEq for Identifier {
 #[derive(Clone, Debug, Eq)]
 pub struct Expr {
     pub kind: ExprKind,
-    pub place: Place,
+    pub place: Span,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -221,7 +221,7 @@ impl Hash for Expr {
 
 impl From<ExprKind> for Expr {
     fn from(kind: ExprKind) -> Self {
-        Self { kind, place: Place::default() }
+        Self { kind, place: Span::default() }
     }
 }
 
@@ -261,7 +261,7 @@ macro_rules! children {
 }
 
 impl Expr {
-    pub fn new(kind: ExprKind, place: Place) -> Self {
+    pub fn new(kind: ExprKind, place: Span) -> Self {
         Self { kind, place }
     }
 

@@ -1,16 +1,16 @@
 //! SELECT and its clauses.
 
 use super::expression::{Expr, Identifier, TimeUnit};
-use crate::error::Place;
+use crate::error::Span;
 
 /// The maximum number of hopping windows that one row may fall into.
 pub const MAX_WINDOWS_PER_ROW: i64 = 100_000;
 
 /// A span that equals every other, so that nodes can derive `PartialEq`.
 #[derive(Clone, Copy, Debug, Default, Eq)]
-pub struct At(pub Place);
+pub struct NodeSpan(pub Span);
 
-impl PartialEq for At {
+impl PartialEq for NodeSpan {
     fn eq(&self, _: &Self) -> bool {
         true
     }
@@ -29,7 +29,7 @@ pub struct Query {
     /// `None` only in a pull query: the parser gives a persistent query without EMIT `Changes`.
     pub emit: Option<Emit>,
     pub limit: Option<u32>,
-    pub at: At,
+    pub at: NodeSpan,
 }
 
 impl Query {
@@ -43,7 +43,7 @@ pub enum SelectItem {
     /// `*` or `source.*`.
     All {
         source: Option<Identifier>,
-        at: At,
+        at: NodeSpan,
     },
     /// `base->*`.
     StructAll {
@@ -69,7 +69,7 @@ pub struct Join {
     pub relation: Relation,
     pub within: Option<Within>,
     pub on: Expr,
-    pub at: At,
+    pub at: NodeSpan,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,7 +109,7 @@ pub struct Window {
     pub kind: WindowKind,
     pub retention: Option<Interval>,
     pub grace: Option<Interval>,
-    pub at: At,
+    pub at: NodeSpan,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Statements, also those that only a test file has.
 
 use super::expression::{Expr, Identifier};
-use super::query::{At, Interval, Query};
+use super::query::{NodeSpan, Interval, Query};
 use crate::name::Name;
 use crate::schema::{Column, Namespace};
 use crate::types::SqlType;
@@ -235,7 +235,7 @@ pub struct Property {
     /// In upper case, except in a connector's config.
     pub name: String,
     pub value: Value,
-    pub at: At,
+    pub at: NodeSpan,
 }
 
 impl Properties {
@@ -248,7 +248,7 @@ impl Properties {
         let value = value.into();
         match self.0.iter_mut().find(|property| property.name == name) {
             Some(property) => property.value = value,
-            None => self.0.push(Property { name: name.to_owned(), value, at: At::default() }),
+            None => self.0.push(Property { name: name.to_owned(), value, at: NodeSpan::default() }),
         }
     }
 }

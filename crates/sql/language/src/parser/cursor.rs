@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fmt::Display;
 
 use crate::ast::Identifier;
-use crate::error::{Place, SqlError, SqlResult};
+use crate::error::{Span, SqlError, SqlResult};
 use crate::lexer::{Token, TokenKind, is_reserved, lookalike, tokens_from};
 use crate::mask::{MASK, mask_secrets, secrets};
 use crate::name::{Name, quoted};
@@ -49,7 +49,7 @@ pub enum Grammar {
 
 pub(crate) struct Parser<'a> {
     pub(crate) text: &'a str,
-    origin: Place,
+    origin: Span,
     pub(crate) tokens: Vec<Token<'a>>,
     /// The end-of-input token.
     end: Token<'a>,
@@ -73,14 +73,14 @@ pub(crate) struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    pub(crate) fn new(text: &'a str, origin: Place, types: &'a dyn TypeRegistry) -> SqlResult<Self> {
+    pub(crate) fn new(text: &'a str, origin: Span, types: &'a dyn TypeRegistry) -> SqlResult<Self> {
         if text.len() > MAX_STATEMENT_BYTES {
             return Err(too_long(text.len()));
         }
         let tokens: Vec<_> = tokens_from(text, origin).filter(|token| !token.is_trivia()).collect();
         let place = tokens.last().map_or(origin, |last| {
             let column = last.place.column.saturating_add(last.text.chars().count() as u32);
-            Place { start: last.place.end, column, ..last.place }
+            Span { start: last.place.end, column, ..last.place }
         });
         Ok(Self {
             text,
@@ -120,11 +120,11 @@ impl<'a> Parser<'a> {
     }
 
     /// The span from `start` through the last consumed token.
-    pub(crate) fn since(&self, start: Place) -> Place {
+    pub(crate) fn since(&self, start: Span) -> Span {
         self.tokens[..self.position].last().map_or(start, |last| start.through(last.place))
     }
 
-    pub(super) fn text_of(&self, place: Place) -> &'a str {
+    pub(super) fn text_of(&self, place: Span) -> &'a str {
         let offset = |position: u32| (position - self.origin.start) as usize;
         self.text.get(offset(place.start)..offset(place.end)).unwrap_or_default()
     }
@@ -241,7 +241,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Records a semantic error and continues parsing.
-    pub(crate) fn refuse(&mut self, place: Place, message: impl Display) {
+    pub(crate) fn refuse(&mut self, place: Span, message: impl Display) {
         let worded = || match self.is_standard {
             true => message.to_string().replace(char::is_control, " "),
             false => format!("Failed to prepare statement: {message}"),
@@ -270,7 +270,7 @@ impl<'a> Parser<'a> {
     }
 
     fn near(&self) -> String {
-        let Place { line, column, .. } = self.peek().place;
+        let Span { line, column, .. } = self.peek().place;
         format!("Syntax error at or near {} at line {line}:{column}", self.shown_token())
     }
 
@@ -287,9 +287,9 @@ impl<'a> Parser<'a> {
         if kind != TokenKind::Word || self.shown_token() == MASK {
             return self.expected(what);
         }
-        let cure = format!("To use it as one, write {}.", quoted(&text.to_ascii_uppercase()));
+        let suggested_fix = format!("To use it as one, write {}.", quoted(&text.to_ascii_uppercase()));
         let reserved = format!("\"{text}\" is a reserved keyword and it can't be used as an identifier");
-        self.syntax_error(format!("{}: expected {what}.\n{reserved}. {cure}", self.near()))
+        self.syntax_error(format!("{}: expected {what}.\n{reserved}. {suggested_fix}", self.near()))
     }
 
     /// A syntax error at the next token, in ksqlDB's three-line format.
@@ -299,7 +299,7 @@ impl<'a> Parser<'a> {
             TokenKind::Unterminated if text.starts_with("/*") => "The comment that begins here has no closing */.".to_owned(),
             TokenKind::Unterminated => format!("The {} here has no partner that closes it.", &text[..1]),
             _ => match lookalike(self.peek()) {
-                Some((what, cure)) => format!("The character here is {what}. {cure}"),
+                Some((what, suggested_fix)) => format!("The character here is {what}. {suggested_fix}"),
                 None => detail.to_string(),
             },
         };
@@ -322,7 +322,7 @@ pub(crate) fn too_long(bytes: usize) -> SqlError {
     SqlError::new(format!("Statement is too large to parse: it has {bytes} bytes, and the limit is {MAX_STATEMENT_BYTES}."))
 }
 
-pub(super) fn too_deep(place: Place) -> SqlError {
+pub(super) fn too_deep(place: Span) -> SqlError {
     let cause = format!("An expression or a type may have {MAX_DEPTH} levels, and each operator of a chain such as a + b + c is one.");
     SqlError::new(format!("line {}:{}: Statement is too large to parse. {cause}", place.line, place.column)).at(place)
 }

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use super::cursor::{MAX_DEPTH, MAX_NESTING, Parser, too_deep};
 use super::sql_type::{is_at_number, optional_literal, sql_type};
 use crate::ast::{ArithmeticOperator, ComparisonOperator, Expr, ExprKind, Identifier, LogicalOperator, TimeUnit};
-use crate::error::{Place, SqlResult};
+use crate::error::{Span, SqlResult};
 use crate::lexer::{Token, TokenKind};
 use crate::name::Name;
 
@@ -24,7 +24,7 @@ pub(super) fn value_expression(parser: &mut Parser<'_>) -> SqlResult<Expr> {
 }
 
 /// Makes a node of `kind`, whose children are the expressions that were made last.
-fn node(parser: &mut Parser<'_>, kind: ExprKind, place: Place) -> Parsed {
+fn node(parser: &mut Parser<'_>, kind: ExprKind, place: Span) -> Parsed {
     let expr = Box::new(Expr::new(kind, place));
     let first_child = parser.depths.len().saturating_sub(expr.children().len());
     let depth = 1 + parser.depths.drain(first_child..).max().unwrap_or(0);
@@ -33,7 +33,7 @@ fn node(parser: &mut Parser<'_>, kind: ExprKind, place: Place) -> Parsed {
 }
 
 /// As `node`, for the text from `start` up to here.
-fn node_since(parser: &mut Parser<'_>, kind: ExprKind, start: Place) -> Parsed {
+fn node_since(parser: &mut Parser<'_>, kind: ExprKind, start: Span) -> Parsed {
     node(parser, kind, parser.since(start))
 }
 
@@ -41,7 +41,7 @@ fn node_since(parser: &mut Parser<'_>, kind: ExprKind, start: Place) -> Parsed {
 struct Operand {
     expr: Box<Expr>,
     depth: usize,
-    operator: Place,
+    operator: Span,
 }
 
 fn boolean(parser: &mut Parser<'_>) -> Parsed {
@@ -58,7 +58,7 @@ fn logic(parser: &mut Parser<'_>) -> Parsed {
 
 fn chains(parser: &mut Parser<'_>, first: Box<Expr>) -> Parsed {
     let operand = |parser: &mut Parser<'_>, expr, operator| Operand { expr, depth: parser.depths.pop().unwrap_or(1), operator };
-    let (mut alternatives, mut conditions) = (Vec::new(), vec![operand(parser, first, Place::default())]);
+    let (mut alternatives, mut conditions) = (Vec::new(), vec![operand(parser, first, Span::default())]);
     loop {
         if !parser.peek().is("AND") {
             let operator = conditions[0].operator;
@@ -136,16 +136,16 @@ fn predicate(parser: &mut Parser<'_>, left: Box<Expr>) -> Parsed {
     negated_if(parser, is_negated, result, start)
 }
 
-fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Place) -> Parsed {
+fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Span) -> Parsed {
     if is_negated { node_since(parser, ExprKind::Not(inner), start) } else { Ok(inner) }
 }
 
-fn comparison(parser: &mut Parser<'_>, operator: ComparisonOperator, left: Box<Expr>, place: Place) -> Parsed {
+fn comparison(parser: &mut Parser<'_>, operator: ComparisonOperator, left: Box<Expr>, place: Span) -> Parsed {
     let right = value(parser)?;
     node(parser, ExprKind::Comparison { operator, left, right }, place)
 }
 
-fn is_predicate(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+fn is_predicate(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
     let is_negated = parser.eat("NOT");
     if parser.eat("NULL") {
         return node_since(parser, if is_negated { ExprKind::IsNotNull(left) } else { ExprKind::IsNull(left) }, start);
@@ -157,19 +157,19 @@ fn is_predicate(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parse
     negated_if(parser, is_negated, distinct, start)
 }
 
-fn between(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+fn between(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
     let min = value(parser)?;
     parser.expect("AND")?;
     let max = value(parser)?;
     node_since(parser, ExprKind::Between { value: left, min, max }, start)
 }
 
-fn in_list(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+fn in_list(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
     let list = parser.parenthesized(expression)?;
     node_since(parser, ExprKind::In { value: left, list }, start)
 }
 
-fn like(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+fn like(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
     let pattern = value(parser)?;
     let mut escape = None;
     if parser.ahead(1).kind == TokenKind::String && parser.eat("ESCAPE") {
@@ -231,7 +231,7 @@ fn signed(parser: &mut Parser<'_>) -> Parsed {
     signs.iter().rev().try_fold(operand, |value, sign| node_since(parser, ExprKind::Sign { negative: sign.is("-"), value }, sign.place))
 }
 
-fn suffixes(parser: &mut Parser<'_>, mut base: Box<Expr>, start: Place) -> Parsed {
+fn suffixes(parser: &mut Parser<'_>, mut base: Box<Expr>, start: Span) -> Parsed {
     loop {
         if parser.eat("[") {
             parser.enter()?;
@@ -247,7 +247,7 @@ fn suffixes(parser: &mut Parser<'_>, mut base: Box<Expr>, start: Place) -> Parse
     }
 }
 
-fn dereference(parser: &mut Parser<'_>, base: Box<Expr>, start: Place) -> Parsed {
+fn dereference(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> Parsed {
     let field = parser.identifier()?.name;
     node_since(parser, ExprKind::Dereference { base, field }, start)
 }
@@ -277,14 +277,14 @@ fn primary(parser: &mut Parser<'_>) -> Parsed {
     rest(parser, start)
 }
 
-fn parenthesized(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn parenthesized(parser: &mut Parser<'_>, start: Span) -> Parsed {
     parser.parentheses += 1;
     let inner = if parser.parentheses > MAX_NESTING { Err(too_deep(start)) } else { logic(parser) }?;
     parser.parentheses -= 1;
     if parser.eat(")") { Ok(inner) } else { Err(parser.syntax_error(format!("missing ')' at {}", parser.shown_token()))) }
 }
 
-fn leaf(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn leaf(parser: &mut Parser<'_>, start: Span) -> Parsed {
     if let Some(literal) = optional_literal(parser)? {
         return node_since(parser, ExprKind::Literal(literal), start);
     }
@@ -308,7 +308,7 @@ fn leaf(parser: &mut Parser<'_>, start: Place) -> Parsed {
     node_since(parser, kind, start)
 }
 
-fn case(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn case(parser: &mut Parser<'_>, start: Span) -> Parsed {
     parser.enter()?;
     let operand = if parser.peek().is("WHEN") { None } else { Some(value(parser)?) };
     parser.leave();
@@ -329,7 +329,7 @@ fn pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {
     boolean(parser).map(|second| (*first, *second))
 }
 
-fn cast(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn cast(parser: &mut Parser<'_>, start: Span) -> Parsed {
     parser.expect("(")?;
     let value = boolean(parser)?;
     parser.expect("AS")?;
@@ -338,12 +338,12 @@ fn cast(parser: &mut Parser<'_>, start: Place) -> Parsed {
     node_since(parser, ExprKind::Cast { value, to }, start)
 }
 
-fn array(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn array(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let items = parser.list_until("]", expression)?;
     node_since(parser, ExprKind::Array(items), start)
 }
 
-fn map(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn map(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let entries = parser.list_until(")", |parser| pair(parser, ":="))?;
     if let Some(key) = first_repeated(entries.iter().map(|(key, _)| key)) {
         parser.refuse(key.place, format!("Multiple entries with same key: {key}"));
@@ -351,7 +351,7 @@ fn map(parser: &mut Parser<'_>, start: Place) -> Parsed {
     node_since(parser, ExprKind::Map(entries), start)
 }
 
-fn structure(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn structure(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let fields = parser.list_until(")", |parser| {
         let name = parser.identifier()?.name;
         parser.expect(":=")?;
@@ -370,7 +370,7 @@ pub(super) fn time_unit(token: &Token<'_>) -> Option<TimeUnit> {
     units.into_iter().find(|unit| token.is(unit.name()) || token.is(unit.name().trim_end_matches('S')))
 }
 
-fn call(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn call(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let name = parser.identifier()?.name;
     parser.advance();
     let (mut is_first, mut saw_lambda) = (true, false);

@@ -14,11 +14,11 @@ pub(crate) use sql_type::{integer, is_at_number, optional_literal, sql_type};
 pub(crate) use statement::distance;
 
 use crate::ast::{Expr, Statement};
-use crate::error::{Place, SqlResult};
+use crate::error::{Span, SqlResult};
 use crate::schema::LogicalSchema;
 use crate::types::SqlType;
 
-pub(crate) const BEGINNING: Place = Place { start: 0, end: 0, line: 1, column: 1 };
+pub(crate) const BEGINNING: Span = Span { start: 0, end: 0, line: 1, column: 1 };
 
 /// Parses one statement, including shell-only and test-only ones. The semicolon is optional.
 pub fn parse_statement(text: &str, types: &dyn TypeRegistry) -> SqlResult<Statement> {
@@ -26,14 +26,14 @@ pub fn parse_statement(text: &str, types: &dyn TypeRegistry) -> SqlResult<Statem
 }
 
 /// One statement that begins at `origin` of a script.
-pub(crate) fn parse_at(text: &str, origin: Place, types: &dyn TypeRegistry, grammar: Grammar) -> SqlResult<Statement> {
+pub(crate) fn parse_at(text: &str, origin: Span, types: &dyn TypeRegistry, grammar: Grammar) -> SqlResult<Statement> {
     let mut parser = Parser::new(text, origin, types)?;
     let statement = statement::whole_statement(&mut parser, grammar)?;
     parser.finish(statement)
 }
 
 /// Checks the syntax of one statement, and nothing that depends on the statements before it.
-pub(crate) fn check_at(text: &str, origin: Place, grammar: Grammar) -> SqlResult<()> {
+pub(crate) fn check_at(text: &str, origin: Span, grammar: Grammar) -> SqlResult<()> {
     let mut parser = Parser::new(text, origin, &NoTypes)?;
     statement::whole_statement(&mut parser, grammar)?;
     parser.expect_end()

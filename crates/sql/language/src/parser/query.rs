@@ -3,7 +3,7 @@
 use super::cursor::Parser;
 use super::expression::{expression, first_repeated, time_unit, value_expression};
 use super::sql_type::integer;
-use crate::ast::{At, Emit, Expr, Interval, Join, JoinKind, Query, Relation, SelectItem, Window, WindowKind, Within};
+use crate::ast::{NodeSpan, Emit, Expr, Interval, Join, JoinKind, Query, Relation, SelectItem, Window, WindowKind, Within};
 use crate::error::SqlResult;
 
 /// Limited because later passes recurse once per join.
@@ -45,7 +45,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
     }
     let relations: Vec<_> = std::iter::once(&from).chain(joins.iter().take(MAX_JOINS).map(|join| &join.relation)).collect();
     parser.qualifiers.retain(|qualifier| !relations.iter().any(|relation| relation.source == *qualifier || relation.alias == *qualifier));
-    Ok(Box::new(Query { select, from, joins, window, filter, group_by, partition_by, having, emit, limit, at: At(parser.since(start)) }))
+    Ok(Box::new(Query { select, from, joins, window, filter, group_by, partition_by, having, emit, limit, at: NodeSpan(parser.since(start)) }))
 }
 
 pub(super) fn limit(parser: &mut Parser<'_>, statements: &str) -> SqlResult<Option<u32>> {
@@ -65,13 +65,13 @@ pub(super) fn limit(parser: &mut Parser<'_>, statements: &str) -> SqlResult<Opti
 fn select_item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
     let start = parser.peek().place;
     if parser.eat("*") {
-        return Ok(SelectItem::All { source: None, at: At(start) });
+        return Ok(SelectItem::All { source: None, at: NodeSpan(start) });
     }
     if parser.ahead(1).is(".") && parser.ahead(2).is("*") {
         let source = parser.identifier()?;
         parser.eat_all(&[".", "*"]);
         parser.qualifiers.push(source.clone());
-        return Ok(SelectItem::All { source: Some(source), at: At(parser.since(start)) });
+        return Ok(SelectItem::All { source: Some(source), at: NodeSpan(parser.since(start)) });
     }
     let expression = expression(parser)?;
     if parser.eat_all(&["->", "*"]) {
@@ -109,7 +109,7 @@ fn join(parser: &mut Parser<'_>) -> SqlResult<Option<Join>> {
     let within = parser.eat("WITHIN").then(|| within(parser)).transpose()?;
     parser.expect("ON")?;
     let on = expression(parser)?;
-    Ok(Some(Join { kind, relation, within, on, at: At(parser.since(start)) }))
+    Ok(Some(Join { kind, relation, within, on, at: NodeSpan(parser.since(start)) }))
 }
 
 pub(crate) fn within(parser: &mut Parser<'_>) -> SqlResult<Within> {
@@ -157,7 +157,7 @@ pub(crate) fn window(parser: &mut Parser<'_>) -> SqlResult<Window> {
         return Err(parser.expected("RETENTION and then GRACE PERIOD, each at most once"));
     }
     parser.expect(")")?;
-    Ok(Window { name, kind, retention, grace, at: At(parser.since(start)) })
+    Ok(Window { name, kind, retention, grace, at: NodeSpan(parser.since(start)) })
 }
 
 /// `GROUP BY` or `PARTITION BY` with its expressions, which may all stand in one pair of parentheses.

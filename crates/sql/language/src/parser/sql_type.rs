@@ -3,7 +3,7 @@
 use ottla_java::decimal::parse_within;
 
 use super::cursor::{MAX_DEPTH, Parser, too_deep};
-use crate::error::{Place, SqlError, SqlResult};
+use crate::error::{Span, SqlError, SqlResult};
 use crate::lexer::TokenKind;
 use crate::standard::parser::named_type;
 use crate::types::{Field, MAX_PRECISION, SqlType};
@@ -13,13 +13,13 @@ use crate::value::Value;
 const MAX_TYPE_PARTS: usize = 100_000;
 
 /// A type, and its depth.
-type Measured = (SqlType, usize);
+type TypeWithDepth = (SqlType, usize);
 
 pub(crate) fn sql_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
     Ok(nested_type(parser)?.0)
 }
 
-fn nested_type(parser: &mut Parser<'_>) -> SqlResult<Measured> {
+fn nested_type(parser: &mut Parser<'_>) -> SqlResult<TypeWithDepth> {
     parser.enter()?;
     let start = parser.peek().place;
     let (mut result, mut depth) = if parser.eat_all(&["ARRAY", "<"]) {
@@ -46,7 +46,7 @@ fn nested_type(parser: &mut Parser<'_>) -> SqlResult<Measured> {
     if depth > MAX_DEPTH { Err(too_deep(start)) } else { Ok((result, depth)) }
 }
 
-fn count_parts(parser: &mut Parser<'_>, named: &SqlType, start: Place) -> SqlResult<()> {
+fn count_parts(parser: &mut Parser<'_>, named: &SqlType, start: Span) -> SqlResult<()> {
     let mut pending = vec![named];
     while let Some(part) = pending.pop() {
         parser.type_parts += 1;
@@ -65,7 +65,7 @@ fn count_parts(parser: &mut Parser<'_>, named: &SqlType, start: Place) -> SqlRes
     Ok(())
 }
 
-fn map(parser: &mut Parser<'_>) -> SqlResult<Measured> {
+fn map(parser: &mut Parser<'_>) -> SqlResult<TypeWithDepth> {
     let (key, key_depth) = nested_type(parser)?;
     parser.expect(",")?;
     let (value, value_depth) = nested_type(parser)?;
@@ -73,7 +73,7 @@ fn map(parser: &mut Parser<'_>) -> SqlResult<Measured> {
     Ok((SqlType::map(key, value), key_depth.max(value_depth) + 1))
 }
 
-fn structure(parser: &mut Parser<'_>, start: Place) -> SqlResult<Measured> {
+fn structure(parser: &mut Parser<'_>, start: Span) -> SqlResult<TypeWithDepth> {
     let mut deepest = 0;
     let fields = parser.list_until(">", |parser| {
         let name = parser.identifier()?.name;
@@ -84,7 +84,7 @@ fn structure(parser: &mut Parser<'_>, start: Place) -> SqlResult<Measured> {
     Ok((or_refuse(parser, start, SqlType::structure(fields)), deepest + 1))
 }
 
-fn simple_type(parser: &mut Parser<'_>, start: Place) -> SqlResult<SqlType> {
+fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
     if parser.is_standard {
         return named_type(parser);
     }
@@ -114,7 +114,7 @@ fn simple_type(parser: &mut Parser<'_>, start: Place) -> SqlResult<SqlType> {
 }
 
 /// Returns the type, or records the error and returns a placeholder.
-fn or_refuse(parser: &mut Parser<'_>, start: Place, sql_type: SqlResult<SqlType>) -> SqlType {
+fn or_refuse(parser: &mut Parser<'_>, start: Span, sql_type: SqlResult<SqlType>) -> SqlType {
     sql_type.unwrap_or_else(|error| {
         parser.refuse(parser.since(start), error);
         SqlType::String

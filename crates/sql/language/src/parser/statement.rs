@@ -7,7 +7,7 @@ use super::expression::value_expression;
 use super::query::{interval, limit, query};
 use super::sql_type::{integer, literal, sql_type};
 use crate::ast::{
-    At, ConnectorKind, Constraint, CreateAsSelect, CreateSource, Identifier, InsertInto, InsertValues, Interval, Listing, Print,
+    NodeSpan, ConnectorKind, Constraint, CreateAsSelect, CreateSource, Identifier, InsertInto, InsertValues, Interval, Listing, Print,
     Properties, Property, SourceKind, Statement, TableElement,
 };
 use crate::error::SqlResult;
@@ -382,7 +382,7 @@ fn with(parser: &mut Parser<'_>, ignores_case: bool) -> SqlResult<Properties> {
             parser.refuse(start, format!("Multiple entries with same key: {name}"));
         }
         parser.expect("=")?;
-        Ok(Property { name, value: literal(parser)?, at: At(parser.since(start)) })
+        Ok(Property { name, value: literal(parser)?, at: NodeSpan(parser.since(start)) })
     };
     parser.parenthesized(property).map(Properties)
 }

@@ -1,7 +1,7 @@
 //! The tree of a query in standard SQL.
 
 use crate::ast::{ArithmeticOperator, ComparisonOperator, Emit, Identifier, LogicalOperator, Window, Within};
-use crate::error::Place;
+use crate::error::Span;
 use crate::types::SqlType;
 use crate::value::Value;
 
@@ -37,7 +37,7 @@ pub enum Body {
         is_all: bool,
         left: Box<Body>,
         right: Box<Body>,
-        place: Place,
+        place: Span,
     },
 }
 
@@ -62,7 +62,7 @@ pub struct Select {
     pub partition_by: Vec<Expr>,
     pub having: Option<Expr>,
     pub qualify: Option<Expr>,
-    pub place: Place,
+    pub place: Span,
 }
 
 #[derive(Clone, Debug)]
@@ -92,7 +92,7 @@ pub enum SelectItem {
     All {
         source: Option<Identifier>,
         except: Vec<Identifier>,
-        place: Place,
+        place: Span,
     },
     /// `base->*` or `(base).*`.
     Fields(Expr),
@@ -119,7 +119,7 @@ pub enum Relation {
     Derived {
         query: Box<Query>,
         alias: Option<Alias>,
-        place: Place,
+        place: Span,
     },
     /// `UNNEST(list)` or `GENERATE_SERIES(1, 9)`. Its arguments may use the tables on its left.
     Function {
@@ -138,7 +138,7 @@ pub struct Join {
     pub right: Relation,
     pub within: Option<Within>,
     pub condition: JoinCondition,
-    pub place: Place,
+    pub place: Span,
 }
 
 /// A cross join is an inner join without a condition.
@@ -170,7 +170,7 @@ pub struct OrderItem {
 #[derive(Clone, Debug)]
 pub struct Expr {
     pub kind: ExprKind,
-    pub place: Place,
+    pub place: Span,
 }
 
 /// `NOT IN`, `NOT BETWEEN`, `NOT LIKE` and `IS NOT NULL` are a `Not` around the predicate, and `IS TRUE`

@@ -41,7 +41,7 @@ fn tables(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_query_is_known_by_its_first_word() {
+fn query_is_detected_by_its_first_keyword() {
     assert_eq!(
         ["/* a */ select", "WITH", "values", "(", "SHOW", "", "selected"].map(is_query),
         [true, true, true, true, false, false, false]
@@ -69,7 +69,7 @@ fn operators_bind_as_in_postgresql() {
 }
 
 #[test]
-fn syntax_stands_for_the_documented_nodes() {
+fn special_syntax_desugars_as_documented() {
     assert_same(
         "SELECT",
         &[
@@ -106,7 +106,7 @@ fn syntax_stands_for_the_documented_nodes() {
 }
 
 #[test]
-fn a_place_covers_its_whole_part() {
+fn span_covers_the_whole_node() {
     let place = expression("(a + b) * c::INT").place;
     assert_eq!((place.start, place.end), (7, 23));
     let place = parsed("SELECT * FROM shop.orders-v1 o").tables()[0].place;
@@ -158,7 +158,7 @@ fn joins_and_set_operations_nest_as_in_postgresql() {
 }
 
 #[test]
-fn the_name_of_a_window_stands_for_its_definition() {
+fn named_window_is_inlined() {
     assert_same(
         "SELECT",
         &[
@@ -203,7 +203,7 @@ fn a_topic_keeps_its_case_if_it_has_dots_or_hyphens() {
 }
 
 #[test]
-fn tables_are_the_names_that_no_with_defines() {
+fn tables_excludes_cte_names() {
     assert_eq!(tables("WITH orders AS (SELECT * FROM orders) SELECT * FROM orders"), ["ORDERS"]);
     assert_eq!(tables("WITH a AS (SELECT * FROM b), b AS MATERIALIZED (SELECT * FROM a) SELECT * FROM a, b"), ["B"]);
     assert_eq!(tables("WITH RECURSIVE a (n) AS (SELECT * FROM b, a), b AS (SELECT * FROM c) SELECT * FROM a"), ["C"]);
@@ -213,7 +213,7 @@ fn tables_are_the_names_that_no_with_defines() {
 }
 
 #[test]
-fn names_are_those_of_paths_fields_and_using() {
+fn names_collects_paths_fields_and_using_columns() {
     let names =
         parsed("SELECT DISTINCT ON (a) f(b.c->d) FILTER (WHERE e) x FROM t JOIN UNNEST(g) u USING (h) QUALIFY i ORDER BY j").names();
     assert_eq!(names.iter().map(|name| &**name).collect::<String>(), "ABCDEGHIJ");
@@ -291,7 +291,7 @@ fn an_error_has_one_line_that_points_at_the_word_and_names_the_cause() {
 }
 
 #[test]
-fn what_is_not_supported_is_refused_by_name() {
+fn unsupported_syntax_is_rejected_by_name() {
     for (text, name) in [
         ("a @> b", "The operator @>"),
         ("a FROM t, LATERAL (SELECT 1) s", "LATERAL before a subquery"),
@@ -397,7 +397,7 @@ proptest! {
     }
 
     #[test]
-    fn any_words_give_a_tree_or_one_line_with_a_place_in_the_text(
+    fn random_tokens_parse_or_give_a_one_line_error_with_a_span(
         start in proptest::sample::select(vec!["", "SELECT ", "SELECT a FROM ", "SELECT a FROM t ", "SELECT f() OVER ", "SELECT a::", "WITH "]),
         words in proptest::collection::vec((words(), proptest::sample::select(vec![" ", " ", ""])), 0..12),
     ) {

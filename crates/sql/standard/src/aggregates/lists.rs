@@ -15,15 +15,15 @@ use crate::function::Outcome;
 use crate::types::Type;
 
 pub(super) fn array(call: &mut Call) -> SqlResult<Aggregate> {
-    list(call, Keep::ALL)
+    list(call, ListPolicy::ALL)
 }
 
 pub(super) fn collect_list(call: &mut Call) -> SqlResult<Aggregate> {
-    list(call, Keep { limit: call.settings.collect_list_limit, ..Keep::ALL })
+    list(call, ListPolicy { limit: call.settings.collect_list_limit, ..ListPolicy::ALL })
 }
 
 pub(super) fn collect_set(call: &mut Call) -> SqlResult<Aggregate> {
-    list(call, Keep { limit: call.settings.collect_set_limit, skips_repeats: true, ..Keep::ALL })
+    list(call, ListPolicy { limit: call.settings.collect_set_limit, skips_repeats: true, ..ListPolicy::ALL })
 }
 
 pub(super) fn by_offset(call: &mut Call, is_latest: bool) -> SqlResult<Aggregate> {
@@ -33,7 +33,7 @@ pub(super) fn by_offset(call: &mut Call, is_latest: bool) -> SqlResult<Aggregate
         return Err(call.misuse("takes only a constant count and a constant BOOLEAN after the value"));
     }
     match count {
-        Some(limit) => list(call, Keep { limit, is_latest, skips_null, skips_repeats: false }),
+        Some(limit) => list(call, ListPolicy { limit, is_latest, skips_null, skips_repeats: false }),
         None => choose(call, if is_latest { Choice::Last { skips_null } } else { Choice::First { skips_null } }),
     }
 }
@@ -52,14 +52,14 @@ pub(super) fn text(call: &mut Call) -> SqlResult<Aggregate> {
     Ok(Aggregate::new(Type::String, move || Text { separator: separator.clone(), text: None }).following_order(true))
 }
 
-fn list(call: &Call, keep: Keep) -> SqlResult<Aggregate> {
+fn list(call: &Call, keep: ListPolicy) -> SqlResult<Aggregate> {
     let [ty] = call.types()?;
     let start = move || List { keep, items: None, seen: HashSet::new(), held_bytes: 0 };
     Ok(Aggregate::new(Type::array(ty), start).following_order(true))
 }
 
 #[derive(Clone, Copy)]
-struct Keep {
+struct ListPolicy {
     limit: usize,
     /// Whether a value beyond the limit pushes out the oldest.
     is_latest: bool,
@@ -67,12 +67,12 @@ struct Keep {
     skips_repeats: bool,
 }
 
-impl Keep {
-    const ALL: Keep = Keep { limit: usize::MAX, is_latest: false, skips_null: false, skips_repeats: false };
+impl ListPolicy {
+    const ALL: ListPolicy = ListPolicy { limit: usize::MAX, is_latest: false, skips_null: false, skips_repeats: false };
 }
 
 struct List {
-    keep: Keep,
+    keep: ListPolicy,
     /// This is `None` before the first row.
     items: Option<VecDeque<Value>>,
     seen: HashSet<Vec<u8>>,

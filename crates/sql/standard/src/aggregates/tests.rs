@@ -131,7 +131,7 @@ fn nulls_alone_give_null_except_in_counts_and_collections() {
 }
 
 #[test]
-fn a_sliding_frame_has_the_result_of_its_rows_alone() {
+fn sliding_frame_matches_recomputation() {
     let doubles = [1.0, 2.5, -3.0, 7.0, 0.25, 2.5, 1.0, 2_f64.powi(40), f64::NAN, f64::INFINITY, f64::NEG_INFINITY];
     let domains = [
         (Type::BigInt, values([1_i64, 2, 3, 5, -8])),
@@ -211,7 +211,7 @@ fn averages_come_from_the_exact_sum() {
 }
 
 #[test]
-fn statistics_do_not_depend_on_an_offset() {
+fn statistics_are_shift_invariant() {
     for offset in [0, i64::MAX - 20] {
         let [x, y] = [[1, 2, 4, 9], [2, 5, 6, 20]].map(|numbers| values(numbers.map(|number: i64| number + offset)));
         for (name, expected) in [("VAR_SAMP", 38.0 / 3.0), ("VAR_POP", 9.5), ("STDDEV_SAMP", 3.5590260840104366)] {
@@ -266,7 +266,7 @@ fn a_median_lies_between_two_values_if_the_type_allows() {
 }
 
 #[test]
-fn one_row_is_chosen() {
+fn single_row_aggregates_pick_the_right_row() {
     let (rows, keys) = (values([None, Some(1), Some(2), Some(3), None]), values([Some(9), Some(5), Some(5), None, Some(0)]));
     assert_is(of_pairs("MAX_BY", Type::Integer, &rows, &keys), 1);
     assert_is(of_pairs("MIN_BY", Type::Integer, &rows, &values([0, 7, 6, 6, 0])), 2);
@@ -281,7 +281,7 @@ fn one_row_is_chosen() {
 }
 
 #[test]
-fn conditions_are_counted_and_connected() {
+fn count_if_bool_and_and_bool_or() {
     let rows = values([Some(true), None, Some(false), Some(true)]);
     assert_is(of("COUNT_IF", Type::Boolean, &[], &rows), 2_i64);
     assert_is(of("BOOL_AND", Type::Boolean, &[], &rows), false);
@@ -327,7 +327,7 @@ fn the_collections_of_ksqldb_keep_their_results() {
 }
 
 #[test]
-fn a_collection_is_whole_or_fails() {
+fn collections_fail_instead_of_truncating() {
     let histogram = of("HISTOGRAM", Type::String, &[], &values((0..1500).map(|number: i32| number.to_string())));
     assert!(matches!(histogram, Ok(Value::Map(entries)) if entries.len() == 1500));
     let rows = vec![Value::from("x".repeat(1 << 20)); 300];
@@ -345,7 +345,7 @@ fn calls_with_other_constants_differ() {
 }
 
 #[test]
-fn a_wrong_call_is_told_what_to_write() {
+fn invalid_call_error_shows_the_usage() {
     let (number, text) = (|| column(0, Type::Integer), || column(1, Type::String));
     let refusals = [
         (call("SUM", &[text()]), "SUM takes a number or an INTERVAL, not STRING. Convert the value with CAST."),

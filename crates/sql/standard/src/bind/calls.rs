@@ -1,7 +1,7 @@
 //! Binds function calls. Aggregate, window and table function calls become columns of their SELECT.
 
 use ottla_sql_language::standard::{Call, OrderItem};
-use ottla_sql_language::{Name, Place, SqlResult, Value};
+use ottla_sql_language::{Name, Span, SqlResult, Value};
 use ottla_wire::common::suggest::closest;
 
 use super::pending::{POSITIONAL, PendingAggregate, Sorting, Stage, only_if, refuse_clauses_of_aggregates};
@@ -20,7 +20,7 @@ use crate::types::Type;
 const MAX_PRINTED_PLACES: i64 = 38;
 
 /// The functions whose last argument is a time, so that ROWTIME can stand there.
-const OF_TIME: [&str; 14] = [
+const TIME_FUNCTIONS: [&str; 14] = [
     "DATE",
     "DATE_BIN",
     "DATE_PART",
@@ -38,7 +38,7 @@ const OF_TIME: [&str; 14] = [
 ];
 
 impl Binder<'_> {
-    pub(super) fn call(&mut self, call: &Call, place: Place) -> SqlResult<Expr> {
+    pub(super) fn call(&mut self, call: &Call, place: Span) -> SqlResult<Expr> {
         let name = &*call.name.name;
         if let Some(over) = &call.over {
             return self.window_call(call, over, place);
@@ -66,7 +66,7 @@ impl Binder<'_> {
         }
         refuse_clauses_of_aggregates(call, place)?;
         let mut arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<Vec<_>>>()?;
-        if let Some((text, value)) = call.arguments.last().zip(arguments.last_mut()).filter(|_| OF_TIME.contains(&name)) {
+        if let Some((text, value)) = call.arguments.last().zip(arguments.last_mut()).filter(|_| TIME_FUNCTIONS.contains(&name)) {
             *value = self.as_timestamp(text, value.clone())?;
         }
         if !is_table_function(name) {
@@ -94,7 +94,7 @@ impl Binder<'_> {
     }
 
     /// Resolves an aggregate, whose arguments may have calls of stages before `first_refused`.
-    pub(super) fn pending(&mut self, call: &Call, first_refused: Stage, place: Place) -> SqlResult<PendingAggregate> {
+    pub(super) fn pending(&mut self, call: &Call, first_refused: Stage, place: Span) -> SqlResult<PendingAggregate> {
         let mut arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<Vec<_>>>()?;
         let filter = call.filter.as_ref().map(|filter| self.condition(filter, "FILTER")).transpose()?;
         let (order, mut within) = (self.sortings(&call.order_by)?, self.sortings(&call.within_group)?);
@@ -132,7 +132,7 @@ impl Binder<'_> {
         order_by.iter().map(|item| Ok(Sorting::of(item, self.expression(&item.expression)?))).collect()
     }
 
-    fn aggregate_call(&mut self, call: &Call, place: Place) -> SqlResult<Expr> {
+    fn aggregate_call(&mut self, call: &Call, place: Span) -> SqlResult<Expr> {
         let grouped = self.level.grouped.take();
         let pending = self.pending(call, Stage::Aggregate, place);
         self.level.grouped = grouped;
@@ -187,7 +187,7 @@ impl Binder<'_> {
                 (0..length).map(|index| Value::structure(lists.iter().map(|items| items.get(index).cloned().unwrap_or_default()))),
             ))
         });
-        let (item, _) = self.add_unnest(rows, Expr::call(zipped.seeing_null(), Type::array(Type::Struct(fields.into())), arrays), false);
+        let (item, _) = self.add_unnest(rows, Expr::call(zipped.accepting_null(), Type::array(Type::Struct(fields.into())), arrays), false);
         let columns = ids.into_iter().map(|id| Ok((id, field(self.column(item), &id.0.to_string())?))).collect::<SqlResult<_>>()?;
         rows.plan.push(Op::Compute(columns));
         Ok(())

@@ -3,12 +3,12 @@
 use ottla_sql_functions::bytes_of;
 use ottla_sql_language::ast::{ComparisonOperator, LogicalOperator};
 use ottla_sql_language::standard::{self as syntax, CastType, ExprKind};
-use ottla_sql_language::{Place, SqlResult, SqlType, Value};
+use ottla_sql_language::{Span, SqlResult, SqlType, Value};
 
 use super::{Binder, at, refuse};
 use crate::expression::{Expr, Kind};
 use crate::operators::{self, coerce, unify};
-use crate::plan::Usage;
+use crate::plan::SubqueryKind;
 use crate::types::Type;
 
 /// Limits on expression size and depth. Aliases and BETWEEN can expand a short text without bound.
@@ -54,7 +54,7 @@ impl Binder<'_> {
         self.count_constant(&value, expression.place).map(|()| value)
     }
 
-    pub(super) fn count_constant(&mut self, value: &Expr, place: Place) -> SqlResult<()> {
+    pub(super) fn count_constant(&mut self, value: &Expr, place: Span) -> SqlResult<()> {
         self.constant_bytes += value.as_constant().map_or(0, bytes_of);
         if self.constant_bytes > MAX_CONSTANT_BYTES {
             let limit = MAX_CONSTANT_BYTES >> 20;
@@ -104,8 +104,8 @@ impl Binder<'_> {
                 if self.parts > MAX_PARTS { Ok(value) } else { operators::in_list(value, list) }
             }
             ExprKind::Quantified { operator, is_all, value, query } => self.quantified(*operator, *is_all, value, query),
-            ExprKind::Exists(query) => self.subquery(Usage::Exists, query),
-            ExprKind::Subquery(query) => self.subquery(Usage::Value, query),
+            ExprKind::Exists(query) => self.subquery(SubqueryKind::Exists, query),
+            ExprKind::Subquery(query) => self.subquery(SubqueryKind::Value, query),
             ExprKind::Case { operand, whens, default } => self.case(operand.as_deref(), whens, default.as_deref()),
             ExprKind::Cast { value: text, to, is_try } => {
                 let mut value = self.expression(text)?;

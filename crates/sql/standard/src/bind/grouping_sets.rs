@@ -2,7 +2,7 @@
 //! that the set lacks, and one GROUP BY does the rest.
 
 use ottla_sql_language::standard::{Call, JoinKind};
-use ottla_sql_language::{Place, SqlResult, Value};
+use ottla_sql_language::{Span, SqlResult, Value};
 
 use super::pending::{Calls, PendingGrouping, only_where, refuse_clauses_of_aggregates};
 use super::rows::Rows;
@@ -26,7 +26,7 @@ pub(super) struct Repetition {
 }
 
 impl Binder<'_> {
-    pub(super) fn grouping_call(&mut self, call: &Call, place: Place) -> SqlResult<Expr> {
+    pub(super) fn grouping_call(&mut self, call: &Call, place: Span) -> SqlResult<Expr> {
         refuse_clauses_of_aggregates(call, place)?;
         if !(1..=MAX_ARGUMENTS).contains(&call.arguments.len()) {
             return refuse(place, format!("GROUPING takes 1 to {MAX_ARGUMENTS} keys of GROUP BY."));

@@ -3,10 +3,10 @@
 use ottla_sql_language::aliases::{Aliases, joined};
 use ottla_sql_language::ast::Identifier;
 use ottla_sql_language::standard::{self as syntax, ExprKind, SelectItem};
-use ottla_sql_language::{Name, Place, SqlResult, is_pseudo_column};
+use ottla_sql_language::{Name, Span, SqlResult, is_pseudo_column};
 use ottla_wire::internal::SharedSort;
 
-use super::scope::{Reach, Visible, is_alike, of_source};
+use super::scope::{Visibility, ScopeColumn, is_alike, of_source};
 use super::{Binder, at, refuse};
 use crate::expression::Expr;
 use crate::operators::field;
@@ -22,11 +22,11 @@ pub(super) struct Item {
     pub(super) heading: Name,
     /// PostgreSQL names a call without an alias after its function, as in `ORDER BY count`.
     pub(super) function: Option<Name>,
-    pub(super) place: Place,
+    pub(super) place: Span,
 }
 
 impl Item {
-    pub(super) fn new(value: Expr, name: Name, place: Place) -> Item {
+    pub(super) fn new(value: Expr, name: Name, place: Span) -> Item {
         Item { value, heading: name.clone(), name, function: None, place }
     }
 }
@@ -73,7 +73,7 @@ impl Binder<'_> {
             _ => None,
         };
         let is_named =
-            |column: &&Visible| Some(column.id) == value.as_column() && last.is_some_and(|last| is_alike(&last.name, &column.name));
+            |column: &&ScopeColumn| Some(column.id) == value.as_column() && last.is_some_and(|last| is_alike(&last.name, &column.name));
         if let Some(column) = columns.iter().find(is_named) {
             let is_shared = is_pseudo_column(&column.name) || columns.iter().filter(|other| other.name == column.name).count() > 1;
             let source = column.source.as_ref().filter(|_| is_shared && self.is_join());
@@ -86,13 +86,13 @@ impl Binder<'_> {
         Item { value, name, heading, function, place }
     }
 
-    fn star(&mut self, source: Option<&Identifier>, except: &[Identifier], place: Place) -> SqlResult<Vec<Item>> {
+    fn star(&mut self, source: Option<&Identifier>, except: &[Identifier], place: Span) -> SqlResult<Vec<Item>> {
         self.has_star = true;
         let is_outermost = self.outer.len() == 1;
-        let mut columns: Vec<&Visible> = match source {
+        let mut columns: Vec<&ScopeColumn> = match source {
             Some(source) => of_source(&self.level.columns, &source.name),
             None => {
-                self.level.columns.iter().filter(|it| it.reach == Reach::Plain || it.reach == Reach::Synthetic && is_outermost).collect()
+                self.level.columns.iter().filter(|it| it.reach == Visibility::Plain || it.reach == Visibility::Synthetic && is_outermost).collect()
             }
         };
         if let Some(name) = source.filter(|_| columns.is_empty()) {
@@ -107,7 +107,7 @@ impl Binder<'_> {
             columns.retain(|column| !is_alike(&column.name, &name.name));
         }
         let is_join = self.is_join();
-        let item = |column: &Visible| {
+        let item = |column: &ScopeColumn| {
             let heading = column.source.as_ref().filter(|_| is_join).map_or_else(|| column.name.clone(), |it| joined(it, &column.name));
             Item { heading, ..Item::new(self.column(column.id), column.name.clone(), place) }
         };
@@ -135,7 +135,7 @@ impl Binder<'_> {
     }
 }
 
-fn fields(base: Expr, place: Place) -> SqlResult<Vec<Item>> {
+fn fields(base: Expr, place: Span) -> SqlResult<Vec<Item>> {
     let Type::Struct(fields) = &base.ty else { return refuse(place, format!("Only a STRUCT has fields for *, but this is {}.", base.ty)) };
     fields.iter().map(|(name, _)| Ok(Item::new(at(place, field(base.clone(), name))?, name.clone(), place))).collect()
 }

@@ -3,11 +3,11 @@
 use ottla_sql_language::aliases::{Aliases, SYNTHETIC_KEY};
 use ottla_sql_language::ast::{ComparisonOperator, Identifier, Within};
 use ottla_sql_language::standard::{self as syntax, ExprKind, Join, JoinCondition, JoinKind};
-use ottla_sql_language::{Place, SqlResult, Value, is_window_bound};
+use ottla_sql_language::{Span, SqlResult, Value, is_window_bound};
 
 use super::relations::Source;
 use super::rows::Rows;
-use super::scope::{Reach, Visible, unqualified};
+use super::scope::{Visibility, ScopeColumn, unqualified};
 use super::{Binder, at, refuse};
 use crate::expression::{Expr, Kind};
 use crate::functions::call;
@@ -19,7 +19,7 @@ use crate::types::Type;
 impl Binder<'_> {
     pub(super) fn join(&mut self, join: &Join) -> SqlResult<Source> {
         let mut left = self.relation(&join.left)?;
-        left.columns.retain(|column| column.reach != Reach::Synthetic);
+        left.columns.retain(|column| column.reach != Visibility::Synthetic);
         if matches!(join.right, syntax::Relation::Function { .. }) {
             return self.join_function(left, join);
         }
@@ -33,7 +33,7 @@ impl Binder<'_> {
             conditions.push(at(name.place, compare(ComparisonOperator::Equal, sides[0].clone(), sides[1].clone()))?);
             merged.push((name, sides));
         }
-        let windows = if is_of_keys(join) { self.same_windows(&left, &right)? } else { Vec::new() };
+        let windows = if is_ksql_join(join) { self.same_windows(&left, &right)? } else { Vec::new() };
         let mut columns = [left.columns, right.columns].concat();
         if let JoinCondition::On(condition) = &join.condition {
             conditions.push(self.within(&columns, |binder| binder.scalar_condition(condition, "ON"))?);
@@ -41,7 +41,7 @@ impl Binder<'_> {
             conditions.extend(windows.into_iter().filter(|_| !is_of_bounds));
         }
         if let Some(within) = join.within {
-            conditions.extend(at(join.place, near_in_time(within, join.kind, &left.rows, &right.rows))?);
+            conditions.extend(at(join.place, within_bounds(within, join.kind, &left.rows, &right.rows))?);
         }
         let mut rows = self.joined(join.kind, left.rows, right.rows, conditions)?;
         let mut first = Vec::from_iter(self.synthetic_key(join, &columns, &mut rows));
@@ -51,7 +51,7 @@ impl Binder<'_> {
                 JoinKind::Right => right,
                 JoinKind::Full => at(name.place, either(left, right))?,
             };
-            first.push(Visible::new(None, name.name, self.column_for(&mut rows, value), Role::Value));
+            first.push(ScopeColumn::new(None, name.name, self.column_for(&mut rows, value), Role::Value));
         }
         first.append(&mut columns);
         Ok(Source { rows, columns: first })
@@ -105,12 +105,12 @@ impl Binder<'_> {
             self.lacks_name.set(true);
             return refuse(name.place, format!("USING needs a column {} on both sides.", name.name));
         };
-        side.columns.iter_mut().filter(|column| column.id == id && column.name == own).for_each(|column| column.reach = Reach::Merged);
+        side.columns.iter_mut().filter(|column| column.id == id && column.name == own).for_each(|column| column.reach = Visibility::Merged);
         Ok(self.column(id))
     }
 
     /// Adds ksqlDB's synthetic join key, which `*` lists first if no column holds the key.
-    fn synthetic_key(&mut self, join: &Join, columns: &[Visible], rows: &mut Rows) -> Option<Visible> {
+    fn synthetic_key(&mut self, join: &Join, columns: &[ScopeColumn], rows: &mut Rows) -> Option<ScopeColumn> {
         let JoinCondition::On(syntax::Expr { kind: ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right }, .. }) =
             &join.condition
         else {
@@ -123,12 +123,12 @@ impl Binder<'_> {
         let key = self.within(columns, |binder| either(binder.expression(left)?, binder.expression(right)?)).ok()?;
         let name = Aliases::avoiding_names(columns.iter().map(|column| &*column.name)).with_stem(SYNTHETIC_KEY);
         let is_of_tables = key.is_pure() && key.arguments.iter().all(|side| !side.columns().is_empty());
-        is_of_tables.then(|| Visible { reach: Reach::Synthetic, ..Visible::new(None, name, self.column_for(rows, key), Role::Key) })
+        is_of_tables.then(|| ScopeColumn { reach: Visibility::Synthetic, ..ScopeColumn::new(None, name, self.column_for(rows, key), Role::Key) })
     }
 }
 
 /// Returns whether ksqlDB could run the join: it has one equality, and adds another source.
-fn is_of_keys(join: &Join) -> bool {
+fn is_ksql_join(join: &Join) -> bool {
     fn names(relation: &syntax::Relation, wanted: &Identifier) -> bool {
         match relation {
             syntax::Relation::Named { name, .. } => name == wanted,
@@ -149,8 +149,8 @@ fn either(left: Expr, right: Expr) -> SqlResult<Expr> {
     Ok(Expr::new(Kind::Coalesce, ty, sides))
 }
 
-fn shared_names(condition: &JoinCondition, left: &Source, right: &Source, place: Place) -> Vec<Identifier> {
-    let is_shown = |column: &&Visible| column.role != Role::Pseudo && column.reach == Reach::Plain;
+fn shared_names(condition: &JoinCondition, left: &Source, right: &Source, place: Span) -> Vec<Identifier> {
+    let is_shown = |column: &&ScopeColumn| column.role != Role::Pseudo && column.reach == Visibility::Plain;
     match condition {
         JoinCondition::Using(names) => names.clone(),
         JoinCondition::Natural => (left.columns.iter().filter(is_shown))
@@ -162,9 +162,9 @@ fn shared_names(condition: &JoinCondition, left: &Source, right: &Source, place:
 }
 
 /// Builds the time bounds of WITHIN. As in ksqlDB, a RIGHT JOIN measures from the right row.
-fn near_in_time(within: Within, kind: JoinKind, left: &Rows, right: &Rows) -> SqlResult<[Expr; 2]> {
+fn within_bounds(within: Within, kind: JoinKind, left: &Rows, right: &Rows) -> SqlResult<[Expr; 2]> {
     let (Some(left), Some(right)) = (left.time.clone(), right.time.clone()) else {
-        return refuse(Place::default(), "WITHIN needs a stream on both sides. Compare their times after ON instead.");
+        return refuse(Span::default(), "WITHIN needs a stream on both sides. Compare their times after ON instead.");
     };
     let (origin, other) = if kind == JoinKind::Right { (right, left) } else { (left, right) };
     let shifted = |ms: i64| {

@@ -1,7 +1,7 @@
 //! TRANSFORM, FILTER and REDUCE. A map goes through them as the array of its entries.
 
 use ottla_sql_language::standard::{self as syntax, Call, ExprKind};
-use ottla_sql_language::{Place, SqlResult};
+use ottla_sql_language::{Span, SqlResult};
 
 use super::pending::refuse_clauses_of_aggregates;
 use super::{Binder, at, refuse};
@@ -12,7 +12,7 @@ use crate::types::Type;
 
 impl Binder<'_> {
     /// Returns `None` for any other function.
-    pub(super) fn with_lambda(&mut self, text: &Call, place: Place) -> SqlResult<Option<Expr>> {
+    pub(super) fn with_lambda(&mut self, text: &Call, place: Span) -> SqlResult<Option<Expr>> {
         let name = text.name.name.trim_start_matches("LIST_").trim_start_matches("ARRAY_");
         let Some((collection, rest)) = text.arguments.split_first().filter(|_| matches!(name, "TRANSFORM" | "FILTER" | "REDUCE")) else {
             return Ok(None);

@@ -24,16 +24,16 @@ use std::collections::HashSet;
 
 use ottla_sql_functions::Settings;
 use ottla_sql_language::standard::{Body, OrderItem, Query};
-use ottla_sql_language::{Column, LogicalSchema, Name, Place, SqlError, SqlResult};
+use ottla_sql_language::{Column, LogicalSchema, Name, Span, SqlError, SqlResult};
 
 use self::rows::Rows;
-use self::scope::Level;
+use self::scope::SelectScope;
 use self::with::CommonTable;
 use crate::expression::{ColumnId, Expr};
 use crate::functions::{self, Context};
 use crate::operators::presented;
-use crate::plan::{Columns, Op, Plan, Program, Subquery};
-use crate::refusal::Refusal;
+use crate::plan::{Columns, Op, Plan, QueryPlan, Subquery};
+use crate::error::PlanError;
 use crate::tables::Table;
 use crate::types::Type;
 
@@ -41,7 +41,7 @@ use crate::types::Type;
 const MAX_RELATIONS: usize = 500;
 
 pub(crate) struct Bound {
-    pub(crate) program: Program,
+    pub(crate) program: QueryPlan,
     pub(crate) schema: LogicalSchema,
     pub(crate) has_star: bool,
 }
@@ -71,9 +71,9 @@ struct Binder<'a> {
     /// The CTEs in scope, innermost last.
     common: Vec<CommonTable>,
     /// The SELECT that is being bound.
-    level: Level,
+    level: SelectScope,
     /// The enclosing SELECTs, innermost last.
-    outer: Vec<Level>,
+    outer: Vec<SelectScope>,
     /// How many tables, and how many parts of expressions, have been bound.
     relations: usize,
     parts: usize,
@@ -86,7 +86,7 @@ struct Binder<'a> {
     has_star: bool,
 }
 
-pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Result<Bound, Refusal> {
+pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Result<Bound, PlanError> {
     let mut binder = Binder {
         tables,
         context: Context { settings, now_ms: jiff::Timestamp::now().as_millisecond() },
@@ -95,7 +95,7 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Resu
         subqueries: Vec::new(),
         shared: Vec::new(),
         common: Vec::new(),
-        level: Level::default(),
+        level: SelectScope::default(),
         outer: Vec::new(),
         relations: 0,
         parts: 0,
@@ -104,14 +104,14 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Resu
         lacks_name: Cell::new(false),
         has_star: false,
     };
-    let Relation { rows, outputs } = binder.query(query).map_err(|error| Refusal { error, lacks_name: binder.lacks_name.get() })?;
+    let Relation { rows, outputs } = binder.query(query).map_err(|error| PlanError { error, lacks_name: binder.lacks_name.get() })?;
     let shown: Vec<Expr> = outputs.iter().map(|output| presented(binder.column(output.id))).collect();
     let names = headings::distinct(outputs.iter().map(|output| output.heading.clone()).collect());
     let schema = names.into_iter().zip(&shown).map(|(name, value)| Column::value(name, value.ty.to_sql())).collect();
     let outputs = outputs.iter().map(|output| output.id).collect();
     let Binder { types, subqueries, shared, has_star, .. } = binder;
     Ok(Bound {
-        program: Program { root: rows.plan, outputs, shown, order: rows.order, subqueries, shared, types, needed: Columns::new() },
+        program: QueryPlan { root: rows.plan, outputs, shown, order: rows.order, subqueries, shared, types, needed: Columns::new() },
         schema,
         has_star,
     })
@@ -122,12 +122,12 @@ pub(crate) fn own_function_names() -> Vec<&'static str> {
     pending::POSITIONAL.into_iter().chain(["GROUPING", "UNNEST"]).collect()
 }
 
-fn refuse<T>(place: Place, message: impl Into<String>) -> SqlResult<T> {
+fn refuse<T>(place: Span, message: impl Into<String>) -> SqlResult<T> {
     Err(SqlError::new(message).at(place))
 }
 
 /// Attaches `place` to an error that has no span yet.
-fn at<T>(place: Place, result: SqlResult<T>) -> SqlResult<T> {
+fn at<T>(place: Span, result: SqlResult<T>) -> SqlResult<T> {
     result.map_err(|error| error.at(place))
 }
 

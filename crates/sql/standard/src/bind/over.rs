@@ -2,7 +2,7 @@
 
 use bigdecimal::ToPrimitive;
 use ottla_sql_language::standard::{self as syntax, Call, Frame, FrameBound, FrameUnit, Over};
-use ottla_sql_language::{Place, SqlResult, Value};
+use ottla_sql_language::{Span, SqlResult, Value};
 
 use super::pending::{POSITIONAL, PendingWindow, Sorting, Stage, only_if, only_where, refuse_clauses_of_aggregates};
 use super::rows::{Rows, then};
@@ -15,7 +15,7 @@ use crate::plan::{Op, SortKey, WindowCall, WindowFrame, WindowFunction};
 use crate::types::Type;
 
 impl Binder<'_> {
-    pub(super) fn window_call(&mut self, call: &Call, over: &Over, place: Place) -> SqlResult<Expr> {
+    pub(super) fn window_call(&mut self, call: &Call, over: &Over, place: Span) -> SqlResult<Expr> {
         let name = &*call.name.name;
         let (function, ty, arguments, filter) = if let Some(own) = POSITIONAL.iter().find(|known| known.eq_ignore_ascii_case(name)) {
             refuse_clauses_of_aggregates(call, place)?;
@@ -45,7 +45,7 @@ impl Binder<'_> {
     }
 
     /// Binds a window frame. RANGE offsets use the SQLite unit of the (converted) sort key.
-    fn frame(&mut self, frame: &Frame, over: &Over, order: &mut [Sorting], place: Place) -> SqlResult<WindowFrame> {
+    fn frame(&mut self, frame: &Frame, over: &Over, order: &mut [Sorting], place: Span) -> SqlResult<WindowFrame> {
         let rank = |bound: &FrameBound<syntax::Expr>| match bound {
             FrameBound::UnboundedPreceding => 0,
             FrameBound::Preceding(_) => 1,
@@ -184,7 +184,7 @@ fn with_any_offset(name: &'static str, mut arguments: Vec<Expr>) -> SqlResult<(&
 }
 
 /// Returns the type of the result, and the arguments as SQLite needs them.
-fn positional(name: &str, mut arguments: Vec<Expr>, place: Place) -> SqlResult<(Type, Vec<Expr>)> {
+fn positional(name: &str, mut arguments: Vec<Expr>, place: Span) -> SqlResult<(Type, Vec<Expr>)> {
     let is_count = |value: &Expr| value.as_constant().and_then(Value::as_i64).is_some_and(|count| count > 0);
     let is_offset = |value: &Expr| value.ty.is_integer();
     let ty = match (name, &arguments[..]) {

@@ -1,7 +1,7 @@
 //! Aggregate, window and table function calls that are bound but not yet added to the plan.
 
 use ottla_sql_language::standard::{Call, OrderItem};
-use ottla_sql_language::{Place, SqlResult, Value};
+use ottla_sql_language::{Span, SqlResult, Value};
 
 use super::refuse;
 use crate::aggregates::Aggregate;
@@ -33,7 +33,7 @@ pub(super) struct PendingAggregate {
 pub(super) struct PendingGrouping {
     pub(super) id: ColumnId,
     pub(super) arguments: Vec<Expr>,
-    pub(super) place: Place,
+    pub(super) place: Span,
 }
 
 pub(super) struct PendingWindow {
@@ -101,7 +101,7 @@ impl Calls {
     }
 
     /// Refuses an expression that has a call of stage `first`, or of a later one.
-    pub(super) fn refuse_from(&self, first: Stage, value: &Expr, clause: &str, place: Place) -> SqlResult<()> {
+    pub(super) fn refuse_from(&self, first: Stage, value: &Expr, clause: &str, place: Span) -> SqlResult<()> {
         let (what, advice) = match self.stages_in(value).filter(|stage| *stage >= first).min() {
             None => return Ok(()),
             Some(Stage::Aggregate) if clause == "WHERE" => ("An aggregate", "Use HAVING to choose groups."),
@@ -113,11 +113,11 @@ impl Calls {
         refuse(place, format!("{what} cannot stand in {clause}. {advice}"))
     }
 
-    pub(super) fn refuse_in(&self, value: &Expr, clause: &str, place: Place) -> SqlResult<()> {
+    pub(super) fn refuse_in(&self, value: &Expr, clause: &str, place: Span) -> SqlResult<()> {
         self.refuse_from(Stage::Aggregate, value, clause, place)
     }
 
-    pub(super) fn refuse_later_in(&self, value: &Expr, clause: &str, place: Place) -> SqlResult<()> {
+    pub(super) fn refuse_later_in(&self, value: &Expr, clause: &str, place: Span) -> SqlResult<()> {
         self.refuse_from(if clause == "HAVING" { Stage::Window } else { Stage::Table }, value, clause, place)
     }
 }
@@ -133,7 +133,7 @@ pub(super) fn only_where(condition: Expr, value: &Expr) -> Expr {
     Expr::new(Kind::Case, value.ty.clone(), vec![condition, value.clone(), Expr::constant(Value::Null, value.ty.clone())])
 }
 
-pub(super) fn refuse_clauses_of_aggregates(call: &Call, place: Place) -> SqlResult<()> {
+pub(super) fn refuse_clauses_of_aggregates(call: &Call, place: Span) -> SqlResult<()> {
     if call.is_distinct || call.filter.is_some() || !call.order_by.is_empty() || !call.within_group.is_empty() {
         return refuse(place, format!("{} is not an aggregate, so it takes no DISTINCT, ORDER BY or FILTER.", call.name.name));
     }

@@ -2,10 +2,10 @@
 
 use ottla_sql_language::ast::{Identifier, SourceKind};
 use ottla_sql_language::standard::{self as syntax, Alias};
-use ottla_sql_language::{Name, Place, ROWTIME, SqlResult};
+use ottla_sql_language::{Name, Span, ROWTIME, SqlResult};
 
 use super::rows::Rows;
-use super::scope::{Level, Visible, matching};
+use super::scope::{SelectScope, ScopeColumn, matching};
 use super::{Binder, MAX_RELATIONS, Relation, at, headings, refuse};
 use crate::expression::{ColumnId, Expr};
 use crate::functions::table_function;
@@ -17,7 +17,7 @@ use crate::types::Type;
 /// A plan with the column names that it brings into scope.
 pub(super) struct Source {
     pub(super) rows: Rows,
-    pub(super) columns: Vec<Visible>,
+    pub(super) columns: Vec<ScopeColumn>,
 }
 
 impl Binder<'_> {
@@ -40,7 +40,7 @@ impl Binder<'_> {
         }
     }
 
-    fn count_relation(&mut self, place: Place) -> SqlResult<()> {
+    fn count_relation(&mut self, place: Span) -> SqlResult<()> {
         self.relations += 1;
         if self.relations > MAX_RELATIONS {
             return refuse(place, format!("A query can name at most {MAX_RELATIONS} tables. Split it into several."));
@@ -54,10 +54,10 @@ impl Binder<'_> {
             return refuse(name.place, format!("{} does not exist.", name.name));
         };
         let table = &tables[position];
-        let columns: Vec<Visible> = table
+        let columns: Vec<ScopeColumn> = table
             .columns
             .iter()
-            .map(|column| Visible::new(None, column.name.clone(), self.new_column(column.ty.clone()), column.role))
+            .map(|column| ScopeColumn::new(None, column.name.clone(), self.new_column(column.ty.clone()), column.role))
             .collect();
         let (sequence, is_tombstone) = (self.new_column(Type::BigInt), self.new_column(Type::Boolean));
         let all = i64::MIN..=i64::MAX;
@@ -78,8 +78,8 @@ impl Binder<'_> {
     }
 
     /// Binds an expression of FROM, which sees only `columns` and the queries around this one.
-    pub(super) fn within<T>(&mut self, columns: &[Visible], bind: impl FnOnce(&mut Self) -> T) -> T {
-        let own = std::mem::replace(&mut self.level, Level { columns: columns.to_vec(), ..Level::default() });
+    pub(super) fn within<T>(&mut self, columns: &[ScopeColumn], bind: impl FnOnce(&mut Self) -> T) -> T {
+        let own = std::mem::replace(&mut self.level, SelectScope { columns: columns.to_vec(), ..SelectScope::default() });
         let bound = bind(self);
         self.level = own;
         bound
@@ -94,15 +94,15 @@ impl Binder<'_> {
         self.count_constant(&array, name.place)?;
         let (item, ordinal) = self.add_unnest(&mut left.rows, array, keeps_empty);
         let own_name = alias.as_ref().map_or(&name.name, |alias| &alias.name.name);
-        let mut columns = vec![Visible::new(None, own_name.clone(), item, Role::Value)];
-        columns.extend(has_ordinality.then(|| Visible::new(None, "ORDINALITY".into(), ordinal, Role::Value)));
+        let mut columns = vec![ScopeColumn::new(None, own_name.clone(), item, Role::Value)];
+        columns.extend(has_ordinality.then(|| ScopeColumn::new(None, "ORDINALITY".into(), ordinal, Role::Value)));
         // The fields of an item can be named as if they were columns of its table.
         if let Type::Struct(fields) = self.types[item.0].clone() {
             let values = fields.iter().map(|(name, _)| field(self.column(item), name)).collect::<SqlResult<_>>()?;
             let ids = self.columns_for(&mut left.rows, values);
             let is_free = |name: &str| matching(left.columns.iter().chain(&columns), name, |column| &column.name).is_empty();
             let free = fields.iter().zip(ids).filter(|((name, _), _)| is_free(name));
-            let visible: Vec<Visible> = free.map(|((name, _), id)| Visible::new(None, name.clone(), id, Role::Pseudo)).collect();
+            let visible: Vec<ScopeColumn> = free.map(|((name, _), id)| ScopeColumn::new(None, name.clone(), id, Role::Pseudo)).collect();
             columns.extend(visible);
         }
         let mut own = named(Source { rows: left.rows, columns }, Some(&name.name), alias.as_ref())?;
@@ -122,11 +122,11 @@ impl Binder<'_> {
 
 pub(super) fn derived(Relation { rows, outputs }: Relation) -> Source {
     let names: Vec<Name> = outputs.iter().map(|output| output.name.clone()).collect();
-    let mut columns: Vec<Visible> = outputs.iter().map(|output| Visible::new(None, output.name.clone(), output.id, Role::Value)).collect();
+    let mut columns: Vec<ScopeColumn> = outputs.iter().map(|output| ScopeColumn::new(None, output.name.clone(), output.id, Role::Value)).collect();
     // Ambiguous join columns can also be referenced by their result headings.
     let headings = headings::distinct(outputs.iter().map(|output| output.heading.clone()).collect());
     for (output, heading) in outputs.iter().zip(headings).filter(|(_, heading)| !names.contains(heading)) {
-        columns.push(Visible::new(None, heading, output.id, Role::Pseudo));
+        columns.push(ScopeColumn::new(None, heading, output.id, Role::Pseudo));
     }
     Source { rows: Rows { time: None, ..rows }, columns }
 }

@@ -14,16 +14,16 @@ use crate::tables::Role;
 use crate::types::Type;
 
 #[derive(Clone)]
-pub(super) struct Visible {
+pub(super) struct ScopeColumn {
     pub(super) source: Option<Name>,
     pub(super) name: Name,
     pub(super) id: ColumnId,
     pub(super) role: Role,
-    pub(super) reach: Reach,
+    pub(super) reach: Visibility,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
+pub(super) enum Visibility {
     Plain,
     /// Merged by USING, so it must be qualified with its table.
     Merged,
@@ -31,16 +31,16 @@ pub(super) enum Reach {
     Synthetic,
 }
 
-impl Visible {
-    pub(super) fn new(source: Option<&Name>, name: Name, id: ColumnId, role: Role) -> Visible {
-        Visible { source: source.cloned(), name, id, role, reach: Reach::Plain }
+impl ScopeColumn {
+    pub(super) fn new(source: Option<&Name>, name: Name, id: ColumnId, role: Role) -> ScopeColumn {
+        ScopeColumn { source: source.cloned(), name, id, role, reach: Visibility::Plain }
     }
 }
 
 /// The scope of one SELECT, and its pending calls.
 #[derive(Default)]
-pub(super) struct Level {
-    pub(super) columns: Vec<Visible>,
+pub(super) struct SelectScope {
+    pub(super) columns: Vec<ScopeColumn>,
     /// The names after AS, which later clauses may use.
     pub(super) aliases: Vec<(Name, Expr)>,
     /// The columns left after GROUP BY. An alias takes precedence over any other column.
@@ -68,20 +68,20 @@ pub(super) fn matching<'a, T>(items: impl Iterator<Item = &'a T>, name: &str, na
 }
 
 /// Returns the one column that a name without a table stands for.
-pub(super) fn unqualified<'a>(columns: &'a [Visible], name: &Identifier) -> SqlResult<Option<&'a Visible>> {
-    only(matching(columns.iter().filter(|column| column.reach != Reach::Merged), &name.name, |column| &column.name), name)
+pub(super) fn unqualified<'a>(columns: &'a [ScopeColumn], name: &Identifier) -> SqlResult<Option<&'a ScopeColumn>> {
+    only(matching(columns.iter().filter(|column| column.reach != Visibility::Merged), &name.name, |column| &column.name), name)
 }
 
-pub(super) fn of_source<'a>(columns: &'a [Visible], source: &str) -> Vec<&'a Visible> {
+pub(super) fn of_source<'a>(columns: &'a [ScopeColumn], source: &str) -> Vec<&'a ScopeColumn> {
     matching(columns.iter().filter(|column| column.source.is_some()), source, |column| column.source.as_deref().unwrap_or_default())
 }
 
-fn only<'a>(found: Vec<&'a Visible>, name: &Identifier) -> SqlResult<Option<&'a Visible>> {
+fn only<'a>(found: Vec<&'a ScopeColumn>, name: &Identifier) -> SqlResult<Option<&'a ScopeColumn>> {
     if found.iter().all(|column| column.id == found[0].id) {
         return Ok(found.first().copied());
     }
     let text =
-        |column: &&Visible| column.source.iter().chain([&column.name]).map(|name| quoted_if_needed(name)).collect::<Vec<_>>().join(".");
+        |column: &&ScopeColumn| column.source.iter().chain([&column.name]).map(|name| quoted_if_needed(name)).collect::<Vec<_>>().join(".");
     let mut choices: Vec<String> = found.iter().map(text).collect();
     choices.shared_sort();
     choices.dedup();
@@ -115,12 +115,12 @@ impl Binder<'_> {
         take(base).inspect_err(|_| self.lacks_name.set(is_struct))
     }
 
-    fn levels(&self) -> impl Iterator<Item = &Level> + Clone {
+    fn levels(&self) -> impl Iterator<Item = &SelectScope> + Clone {
         std::iter::once(&self.level).chain(self.outer.iter().rev())
     }
 
     /// Resolves the start of a path in one scope, and returns the remaining field names.
-    fn start_of<'p>(&self, path: &'p [Identifier], level: &Level, is_own: bool) -> SqlResult<Option<(Expr, &'p [Identifier])>> {
+    fn start_of<'p>(&self, path: &'p [Identifier], level: &SelectScope, is_own: bool) -> SqlResult<Option<(Expr, &'p [Identifier])>> {
         let [first, rest @ ..] = path else { return Ok(None) };
         let last_called =
             |names: &[(Name, Expr)]| matching(names.iter(), &first.name, |(name, _)| name).pop().map(|(_, value)| value.clone());
@@ -140,7 +140,7 @@ impl Binder<'_> {
     }
 
     fn unresolved(&self, path: &[Identifier]) -> SqlError {
-        let of_first: Vec<&Visible> = self.levels().flat_map(|level| of_source(&level.columns, &path[0].name)).collect();
+        let of_first: Vec<&ScopeColumn> = self.levels().flat_map(|level| of_source(&level.columns, &path[0].name)).collect();
         let (name, known) = match path {
             [_, name, ..] if !of_first.is_empty() => (name, of_first.iter().map(|column| &*column.name).collect::<Vec<_>>()),
             _ => {

@@ -1,13 +1,13 @@
 //! One SELECT. It binds all clauses first, and then stacks their operators in the order of standard SQL.
 
 use ottla_sql_language::standard::{self as syntax, Distinct, ExprKind, GroupBy, OrderItem, Select};
-use ottla_sql_language::{Place, SqlResult, Value, quoted_if_needed};
+use ottla_sql_language::{Span, SqlResult, Value, quoted_if_needed};
 
 use super::items::Item;
 use super::pending::{Calls, Sorting, Stage};
 use super::relations::derived;
 use super::rows::{Rows, then};
-use super::scope::{Level, is_alike, matching, unqualified};
+use super::scope::{SelectScope, is_alike, matching, unqualified};
 use super::{Binder, Output, Relation, refuse};
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::operators::sort_key;
@@ -15,7 +15,7 @@ use crate::plan::{Columns, SortKey};
 use crate::tables::Role;
 
 /// The expressions that are computed after GROUP BY.
-struct Late {
+struct AfterGrouping {
     items: Vec<Item>,
     having: Option<Expr>,
     qualify: Option<Expr>,
@@ -91,7 +91,7 @@ impl Binder<'_> {
     /// ORDER BY after UNION, VALUES or parentheses sees only their columns.
     pub(super) fn sorted(&mut self, relation: Relation, order_by: &[OrderItem]) -> SqlResult<Relation> {
         let outputs = relation.outputs.clone();
-        let item = |it: &Output| Item { heading: it.heading.clone(), ..Item::new(self.column(it.id), it.name.clone(), Place::default()) };
+        let item = |it: &Output| Item { heading: it.heading.clone(), ..Item::new(self.column(it.id), it.name.clone(), Span::default()) };
         let items: Vec<Item> = outputs.iter().map(item).collect();
         let mut source = derived(relation);
         self.level.columns = source.columns;
@@ -134,7 +134,7 @@ impl Binder<'_> {
     }
 
     fn is_shadowed(&self, key: &Expr) -> bool {
-        let (Level { columns, aliases, .. }, used) = (&self.level, key.columns());
+        let (SelectScope { columns, aliases, .. }, used) = (&self.level, key.columns());
         let mut names = columns.iter().filter(|column| used.contains(&column.id)).map(|column| &column.name);
         key.as_column().is_none() && names.any(|name| aliases.iter().any(|(alias, _)| is_alike(alias, name)))
     }
@@ -154,7 +154,7 @@ impl Binder<'_> {
         value.ok().filter(|value| self.level.shadowed_keys.contains(value))
     }
 
-    fn late(&mut self, select: &Select, items: Vec<Item>, order_by: &[OrderItem]) -> SqlResult<Late> {
+    fn late(&mut self, select: &Select, items: Vec<Item>, order_by: &[OrderItem]) -> SqlResult<AfterGrouping> {
         let mut condition = |condition: &Option<syntax::Expr>, clause| condition.as_ref().map(|it| self.condition(it, clause)).transpose();
         let (having, qualify) = (condition(&select.having, "HAVING")?, condition(&select.qualify, "QUALIFY")?);
         for (value, clause, text) in [(&having, "HAVING", &select.having), (&qualify, "QUALIFY", &select.qualify)] {
@@ -164,7 +164,7 @@ impl Binder<'_> {
         }
         let on = if let Distinct::On(keys) = &select.distinct { &keys[..] } else { &[] };
         let distinct_on = on.iter().map(|key| self.selected_or_own(key, &items, "DISTINCT ON")).collect::<SqlResult<_>>()?;
-        Ok(Late { order: self.order(order_by, &items)?, items, having, qualify, distinct_on })
+        Ok(AfterGrouping { order: self.order(order_by, &items)?, items, having, qualify, distinct_on })
     }
 
     fn selected_or_own(&mut self, key: &syntax::Expr, items: &[Item], clause: &str) -> SqlResult<Expr> {
@@ -194,7 +194,7 @@ impl Binder<'_> {
         Keys::of(rows, values.into_iter().zip(ids).collect())
     }
 
-    fn aggregate(&mut self, rows: &mut Rows, keys: Vec<Expr>, calls: &mut Calls, late: &mut Late, select: &Select) -> SqlResult<()> {
+    fn aggregate(&mut self, rows: &mut Rows, keys: Vec<Expr>, calls: &mut Calls, late: &mut AfterGrouping, select: &Select) -> SqlResult<()> {
         let place = select.place;
         let sets = match &select.group_by {
             GroupBy::Sets { .. } if select.window.is_some() => {
@@ -240,7 +240,7 @@ impl Binder<'_> {
         known.map_or_else(|| "An expression".to_owned(), |column| quoted_if_needed(&column.name))
     }
 
-    fn project(&mut self, mut rows: Rows, mut late: Late, distinct: &Distinct, place: Place) -> SqlResult<Relation> {
+    fn project(&mut self, mut rows: Rows, mut late: AfterGrouping, distinct: &Distinct, place: Span) -> SqlResult<Relation> {
         let shown = self.keys(&mut rows, late.items.iter().map(|item| item.value.clone()).collect());
         let ids: Vec<ColumnId> = shown.columns.iter().map(|(_, id)| *id).collect();
         let is_distinct = matches!(distinct, Distinct::Rows);

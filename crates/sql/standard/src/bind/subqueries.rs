@@ -10,14 +10,14 @@ use crate::expression::{ColumnId, Expr, Kind};
 use crate::function::Function;
 use crate::operators::values::items;
 use crate::operators::{comparable, structure};
-use crate::plan::{Columns, Plan, Subquery, Usage};
+use crate::plan::{Columns, Plan, Subquery, SubqueryKind};
 use crate::types::Type;
 
 impl Binder<'_> {
-    pub(super) fn subquery(&mut self, usage: Usage, query: &Query) -> SqlResult<Expr> {
+    pub(super) fn subquery(&mut self, usage: SubqueryKind, query: &Query) -> SqlResult<Expr> {
         let had_star = self.has_star;
-        let relation = self.inner(query, (usage == Usage::Value).then_some(1))?;
-        if usage == Usage::Exists {
+        let relation = self.inner(query, (usage == SubqueryKind::Value).then_some(1))?;
+        if usage == SubqueryKind::Exists {
             self.has_star = had_star;
             return Ok(self.register(usage, relation.rows.plan, Vec::new(), Vec::new()));
         }
@@ -45,8 +45,8 @@ impl Binder<'_> {
         }
     }
 
-    fn register(&mut self, usage: Usage, plan: Plan, outputs: Vec<ColumnId>, mut arguments: Vec<Expr>) -> Expr {
-        let ty = if usage == Usage::Value { self.types[outputs[0].0].clone() } else { Type::Boolean };
+    fn register(&mut self, usage: SubqueryKind, plan: Plan, outputs: Vec<ColumnId>, mut arguments: Vec<Expr>) -> Expr {
+        let ty = if usage == SubqueryKind::Value { self.types[outputs[0].0].clone() } else { Type::Boolean };
         arguments.extend(plan.outer().into_iter().map(|id| self.column(id)));
         self.subqueries.push(Subquery { usage, plan, outputs });
         Expr::new(Kind::Subquery(self.subqueries.len() - 1), ty, arguments)
@@ -67,7 +67,7 @@ impl Binder<'_> {
         let (mut values, candidates): (Vec<Expr>, Vec<Expr>) = pairs.collect::<SqlResult<_>>()?;
         let outputs = self.columns_for(&mut relation.rows, candidates);
         let any = match (if is_all { opposite(operator) } else { operator }, &outputs[..]) {
-            (ComparisonOperator::Equal, _) => self.register(Usage::In, relation.rows.plan, outputs, values),
+            (ComparisonOperator::Equal, _) => self.register(SubqueryKind::In, relation.rows.plan, outputs, values),
             (operator, &[candidate]) => self.any_by_extremes(operator, values.remove(0), relation, candidate)?,
             _ => return Err(SqlError::new("A row can be compared with a subquery only by IN and NOT IN.")),
         };
@@ -84,7 +84,7 @@ impl Binder<'_> {
             ["LEAST", "GREATEST", "HAS_NULL"].into_iter().zip(&calls).map(|(name, (id, _))| (name.into(), self.column(*id))).collect();
         self.group(&mut rows, Vec::new(), calls)?;
         let summary = self.column_for(&mut rows, structure(fields)?);
-        let summary = self.register(Usage::Value, rows.plan, vec![summary], Vec::new());
+        let summary = self.register(SubqueryKind::Value, rows.plan, vec![summary], Vec::new());
         // One call takes all fields, because SQLite compiles a subquery again for each mention.
         let any = Function::new(format!("{} ANY", operator.symbol()), move |values| {
             // Without a candidate, even HAS_NULL is NULL.
@@ -93,7 +93,7 @@ impl Binder<'_> {
             let is_found = outcomes.contains(&Some(true));
             Ok((is_found || !has_null && !outcomes.contains(&None)).then_some(is_found).into())
         });
-        Ok(Expr::call(any.seeing_null(), Type::Boolean, vec![value, summary]))
+        Ok(Expr::call(any.accepting_null(), Type::Boolean, vec![value, summary]))
     }
 }
 

@@ -4,7 +4,7 @@ use ottla_sql_language::ast::{MAX_WINDOWS_PER_ROW, Window, WindowKind};
 use ottla_sql_language::{SqlResult, Value, WINDOWEND, WINDOWSTART, is_window_bound};
 
 use super::rows::{Rows, then};
-use super::scope::{Reach, Visible};
+use super::scope::{Visibility, ScopeColumn};
 use super::{Binder, refuse};
 use crate::expression::{ColumnId, Expr};
 use crate::function::Function;
@@ -19,8 +19,8 @@ impl Binder<'_> {
         let mut sources: Vec<_> = self.level.columns.iter().filter_map(|column| column.source.clone()).collect();
         sources.dedup();
         [WINDOWSTART, WINDOWEND].map(|name| {
-            let bound = Visible::new(None, name.into(), self.new_column(Type::BigInt), Role::Pseudo);
-            let of_sources = sources.iter().map(|source| Visible { source: Some(source.clone()), reach: Reach::Merged, ..bound.clone() });
+            let bound = ScopeColumn::new(None, name.into(), self.new_column(Type::BigInt), Role::Pseudo);
+            let of_sources = sources.iter().map(|source| ScopeColumn { source: Some(source.clone()), reach: Visibility::Merged, ..bound.clone() });
             self.level.columns.extend(std::iter::once(bound.clone()).chain(of_sources));
             bound.id
         })
@@ -73,7 +73,7 @@ impl Binder<'_> {
             let continues = times[0].as_i64().zip(times[1].as_i64()).is_some_and(|(time, previous)| time.saturating_sub(previous) <= gap);
             Ok(if continues { Value::Null } else { times[0].clone() })
         });
-        let begin = self.column_for(rows, Expr::call(begins.seeing_null(), Type::BigInt, vec![self.column(time), self.column(previous)]));
+        let begin = self.column_for(rows, Expr::call(begins.accepting_null(), Type::BigInt, vec![self.column(time), self.column(previous)]));
         let latest = WindowFunction::Aggregate(self.aggregate_of("MAX", begin)?);
         let first = self.add_window(rows, (latest, vec![begin]), &partition, order);
         partition.push(first);

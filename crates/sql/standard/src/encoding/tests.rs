@@ -104,7 +104,7 @@ fn sqlite_compares_values_as_we_do_and_returns_them() {
 }
 
 #[test]
-fn a_key_that_is_cut_short_is_null() {
+fn truncated_key_decodes_to_null() {
     for_samples(|ty, values| {
         let key = key_of(&values[0]);
         assert!((0..key.len()).all(|length| from_key(&key[..length], ty).is_null()), "{:?}", values[0]);

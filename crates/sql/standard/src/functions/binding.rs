@@ -8,7 +8,7 @@ use ottla_wire::internal::sync::Mutex;
 use super::Context;
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
-use crate::operators::constants::{constant_text, spelled_number};
+use crate::operators::constants::{constant_text, parse_if_numeric};
 use crate::operators::interval::Interval;
 use crate::operators::values::{excerpt, text};
 use crate::operators::{cast_to, coerce, to_integer, to_timestamp};
@@ -28,26 +28,26 @@ pub(super) struct Call<'a> {
 
 /// The kind of value that a parameter accepts, besides NULL.
 #[derive(Clone, Copy)]
-pub(super) enum Takes {
+pub(super) enum Param {
     Any,
     Text,
     /// The body gets an INT or a BIGINT.
-    Whole,
+    Integer,
     Number,
     /// A date, a timestamp or the text of one. The body gets a TIMESTAMP.
-    Moment,
+    Timestamp,
     /// An interval or the text of one.
     Span,
     List,
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn takes(self, parameters: &[Takes]) -> SqlResult<Call<'a>> {
+    pub(super) fn takes(self, parameters: &[Param]) -> SqlResult<Call<'a>> {
         self.takes_at_least(parameters.len(), parameters)
     }
 
     /// Converts the arguments. The parameters after the `required` ones may be left out.
-    pub(super) fn takes_at_least(mut self, required: usize, parameters: &[Takes]) -> SqlResult<Call<'a>> {
+    pub(super) fn takes_at_least(mut self, required: usize, parameters: &[Param]) -> SqlResult<Call<'a>> {
         let (most, given) = (parameters.len(), self.arguments.len());
         if !(required..=most).contains(&given) {
             let count = if required == most { most.to_string() } else { format!("{required} to {most}") };
@@ -67,25 +67,25 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn converted(&self, position: usize, argument: Expr, takes: Takes) -> SqlResult<Expr> {
-        let argument = if matches!(takes, Takes::Whole | Takes::Number) { spelled_number(argument) } else { argument };
+    fn converted(&self, position: usize, argument: Expr, takes: Param) -> SqlResult<Expr> {
+        let argument = if matches!(takes, Param::Integer | Param::Number) { parse_if_numeric(argument) } else { argument };
         let (ty, is_null) = (&argument.ty, argument.ty == Type::Null);
         let wanted = match takes {
-            Takes::Any => return Ok(argument),
-            Takes::Moment => return to_timestamp(argument, self.name),
-            Takes::Text if is_null || ty.is_text() => return Ok(argument),
-            Takes::Whole if is_null || ty.is_integer() => return Ok(argument),
-            Takes::Whole if matches!(ty, Type::Decimal { scale: 0, .. }) => return to_integer(argument, &Type::BigInt),
-            Takes::Number if is_null || ty.is_number() => return Ok(argument),
-            Takes::Span if constant_text(&argument).is_some() => return constant_interval(argument),
-            Takes::Span if is_null || *ty == Type::Interval || ty.is_text() => return cast_to(argument, &Type::Interval),
-            Takes::List if is_null => return coerce(argument, &Type::array(Type::Null)),
-            Takes::List if matches!(ty, Type::Array(_)) => return Ok(argument),
-            Takes::Text => "a STRING",
-            Takes::Whole => "an integer",
-            Takes::Number => "a number",
-            Takes::Span => "an INTERVAL",
-            Takes::List => "an ARRAY",
+            Param::Any => return Ok(argument),
+            Param::Timestamp => return to_timestamp(argument, self.name),
+            Param::Text if is_null || ty.is_text() => return Ok(argument),
+            Param::Integer if is_null || ty.is_integer() => return Ok(argument),
+            Param::Integer if matches!(ty, Type::Decimal { scale: 0, .. }) => return to_integer(argument, &Type::BigInt),
+            Param::Number if is_null || ty.is_number() => return Ok(argument),
+            Param::Span if constant_text(&argument).is_some() => return constant_interval(argument),
+            Param::Span if is_null || *ty == Type::Interval || ty.is_text() => return cast_to(argument, &Type::Interval),
+            Param::List if is_null => return coerce(argument, &Type::array(Type::Null)),
+            Param::List if matches!(ty, Type::Array(_)) => return Ok(argument),
+            Param::Text => "a STRING",
+            Param::Integer => "an integer",
+            Param::Number => "a number",
+            Param::Span => "an INTERVAL",
+            Param::List => "an ARRAY",
         };
         Err(SqlError::new(format!("Argument {} of {} must be {wanted}, not {ty}. Convert it with CAST.", position + 1, self.name)))
     }
@@ -138,7 +138,7 @@ pub(super) enum Prepared<T> {
     Recent(Compile<T>, Mutex<HashMap<String, T>>),
 }
 
-const RECENT_TEXTS: usize = 32;
+const CACHE_SIZE: usize = 32;
 
 impl<T> Prepared<T> {
     /// Refuses a constant that cannot be compiled.
@@ -159,7 +159,7 @@ impl<T> Prepared<T> {
             return action(known);
         }
         let compiled = compile(text(argument)).map_err(Failure::NoValue)?;
-        if recent.len() == RECENT_TEXTS {
+        if recent.len() == CACHE_SIZE {
             recent.clear();
         }
         action(recent.entry(text(argument).to_owned()).or_insert(compiled))

@@ -4,7 +4,7 @@ use bigdecimal::BigDecimal;
 use ottla_java::time::calendar::{DAY_MS, civil, epoch_day};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Takes::{Any, Moment, Span, Text};
+use super::binding::Param::{Any, Timestamp, Span, Text};
 use super::binding::{Call, Definition};
 use crate::expression::Expr;
 use crate::function::Outcome;
@@ -32,10 +32,10 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["LAST_DAY"], last_day),
     (&["DATE_TRUNC", "DATETRUNC"], truncate),
     (&["DATE_DIFF", "DATEDIFF"], difference),
-    (&["DATE_BIN"], |call| bucket(call.takes_at_least(2, &[Span, Moment, Moment])?)),
+    (&["DATE_BIN"], |call| bucket(call.takes_at_least(2, &[Span, Timestamp, Timestamp])?)),
     (&["TIME_BUCKET"], |call| {
         let is_date = *call.ty(1) == Type::Date;
-        let start = bucket(call.takes_at_least(2, &[Span, Moment, Moment])?)?;
+        let start = bucket(call.takes_at_least(2, &[Span, Timestamp, Timestamp])?)?;
         if is_date { cast_to(start, &Type::Date) } else { Ok(start) }
     }),
 ];
@@ -50,17 +50,17 @@ struct Field {
     /// The decimal scale of the extracted value.
     places: i64,
     /// Whether the field applies to TIME.
-    is_of_clock: bool,
+    applies_to_time: bool,
     of_timestamp: fn(i64) -> i64,
     of_interval: Option<fn(Interval) -> i64>,
 }
 
 const fn of_date(names: &'static [&'static str], of_timestamp: fn(i64) -> i64, of_interval: Option<fn(Interval) -> i64>) -> Field {
-    Field { names, places: 0, is_of_clock: false, of_timestamp, of_interval }
+    Field { names, places: 0, applies_to_time: false, of_timestamp, of_interval }
 }
 
 const fn of_clock(names: &'static [&'static str], places: i64, of_timestamp: fn(i64) -> i64, of_interval: fn(Interval) -> i64) -> Field {
-    Field { names, places, is_of_clock: true, of_timestamp, of_interval: Some(of_interval) }
+    Field { names, places, applies_to_time: true, of_timestamp, of_interval: Some(of_interval) }
 }
 
 const FIELDS: &[Field] = &[
@@ -130,7 +130,7 @@ fn part(mut call: Call, name: &str, ty: Type, make: fn(i64, i64) -> Value) -> Sq
         (Type::Interval, Some(read)) => {
             return Ok(Expr::strict(&identity, ty, vec![source], move |values| Ok(make(read(Interval::of(&values[0])), places))));
         }
-        (Type::Time, _) if field.is_of_clock => source,
+        (Type::Time, _) if field.applies_to_time => source,
         (Type::Interval | Type::Time, _) => {
             return Err(call.refusal(&format!("finds no {} in a value of the type {}", field.names[0], source.ty)));
         }
@@ -155,7 +155,7 @@ fn whole_part(call: Call, name: &str) -> SqlResult<Expr> {
 }
 
 fn last_day(call: Call) -> SqlResult<Expr> {
-    call.takes(&[Moment])?.gives(Type::Date, |values| {
+    call.takes(&[Timestamp])?.gives(Type::Date, |values| {
         i32::try_from(epoch_day(0, months(integer(&values[0])) + 2, 0)).map(Value::Date).map_err(|_| out_of_range())
     })
 }
@@ -187,7 +187,7 @@ fn with_unit(mut call: Call, ty: Type, body: fn(Interval, &[Value]) -> Outcome) 
 }
 
 fn truncate(call: Call) -> SqlResult<Expr> {
-    with_unit(call.takes(&[Text, Moment])?, Type::Timestamp, |unit, values| {
+    with_unit(call.takes(&[Text, Timestamp])?, Type::Timestamp, |unit, values| {
         // Centuries and millennia begin with their year 1.
         let origin = if unit.months >= 1200 { epoch_day(2001, 1, 1) * DAY_MS } else { FIRST_MONDAY_MS };
         bucket_start(integer(&values[0]), unit, origin)
@@ -199,10 +199,10 @@ fn truncate(call: Call) -> SqlResult<Expr> {
 fn difference(call: Call) -> SqlResult<Expr> {
     if call.arguments.len() == 2 {
         return call
-            .takes(&[Moment, Moment])?
+            .takes(&[Timestamp, Timestamp])?
             .gives(Type::BigInt, |values| Ok((days(integer(&values[0])) - days(integer(&values[1]))).into()));
     }
-    with_unit(call.takes(&[Text, Moment, Moment])?, Type::BigInt, |unit, values| {
+    with_unit(call.takes(&[Text, Timestamp, Timestamp])?, Type::BigInt, |unit, values| {
         let (start, end) = (integer(&values[0]), integer(&values[1]));
         let count = match unit {
             Interval::WEEK => Some((days(end) - days(start)) / 7),

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use ottla_sql_language::{Entries, SqlResult, Value};
 use ottla_wire::internal::SharedSort;
 
-use super::binding::Takes::{Any, List, Text, Whole};
+use super::binding::Param::{Any, List, Text, Integer};
 use super::binding::{Call, Definition};
 use super::conditional::extreme;
 use super::fallback;
 use crate::expression::{ColumnId, Expr};
 use crate::function::{Function, Outcome};
-use crate::operators::values::{collected, count, excerpt, items, joined, no_value, null_of, text, weighed};
+use crate::operators::values::{collected, count, excerpt, items, joined, no_value, null_of, text, size_checked};
 use crate::operators::{array, cast_to, coerce, in_array, key_of, presented, unify};
 use crate::ordering::compare;
 use crate::types::Type;
@@ -89,7 +89,7 @@ pub(super) fn cardinality(call: Call) -> SqlResult<Expr> {
 }
 
 fn array_length(call: Call) -> SqlResult<Expr> {
-    let mut call = call.takes_at_least(1, &[List, Whole])?;
+    let mut call = call.takes_at_least(1, &[List, Integer])?;
     if call.arguments.drain(1..).any(|dimension| dimension.as_constant().and_then(Value::as_i64) != Some(1)) {
         return Err(call.refusal("takes only the dimension 1"));
     }
@@ -118,7 +118,7 @@ fn position(call: Call) -> SqlResult<Expr> {
     let ty = call.ty(1).clone();
     let function =
         Function::new(call.identity, move |values| Ok(index_of(&values[0], &values[1], &ty)?.map(|index| count(index + 1)).into()));
-    Ok(Expr::call(function.seeing_null(), Type::Integer, call.arguments))
+    Ok(Expr::call(function.accepting_null(), Type::Integer, call.arguments))
 }
 
 fn to_text(call: Call) -> SqlResult<Expr> {
@@ -141,12 +141,12 @@ pub(super) fn concatenation(mut call: Call) -> SqlResult<Expr> {
     let body = |arrays: &[Value]| {
         if arrays.iter().any(Value::is_null) { Ok(arrays[usize::from(arrays[0].is_null())].clone()) } else { chained(arrays) }
     };
-    Ok(Expr::call(Function::new("ARRAY ||", body).seeing_null(), ty, arrays))
+    Ok(Expr::call(Function::new("ARRAY ||", body).accepting_null(), ty, arrays))
 }
 
 fn append(call: Call) -> SqlResult<Expr> {
     let [list, element] = with_element(call)?.into_arguments();
-    Ok(Expr::call(Function::new("ARRAY_APPEND", chained).seeing_null(), list.ty.clone(), vec![list, array(vec![element])?]))
+    Ok(Expr::call(Function::new("ARRAY_APPEND", chained).accepting_null(), list.ty.clone(), vec![list, array(vec![element])?]))
 }
 
 fn extreme_element(call: Call, wanted: Ordering) -> SqlResult<Expr> {
@@ -207,6 +207,6 @@ fn from_entries(call: Call) -> SqlResult<Expr> {
                 return no_value("Two entries of the new map have the same key");
             }
         }
-        weighed(Value::Map(Arc::new(entries)))
+        size_checked(Value::Map(Arc::new(entries)))
     })
 }

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Takes::Any;
+use super::binding::Param::Any;
 use super::binding::{Call, Definition};
 use crate::expression::{Expr, Kind};
 use crate::function::{Function, Outcome};
@@ -40,7 +40,7 @@ fn null_if(call: Call) -> SqlResult<Expr> {
         let is_equal = compare(&key_of(&values[0], &common)?, &key_of(&values[1], &common)?).is_eq();
         Ok(if is_equal { Value::Null } else { values[0].clone() })
     });
-    Ok(Expr::call(function.seeing_null(), ty, values))
+    Ok(Expr::call(function.accepting_null(), ty, values))
 }
 
 fn choice(call: Call) -> SqlResult<Expr> {
@@ -54,7 +54,7 @@ fn extreme_argument(call: Call, wanted: Ordering) -> SqlResult<Expr> {
     let call = call.takes_many(1)?;
     let (ty, values) = unify(call.arguments)?;
     let common = ty.clone();
-    Ok(Expr::call(Function::new(call.identity, move |values| extreme(values, &common, wanted)).seeing_null(), ty, values))
+    Ok(Expr::call(Function::new(call.identity, move |values| extreme(values, &common, wanted)).accepting_null(), ty, values))
 }
 
 /// Returns the largest or smallest non-NULL value, and the first one on a tie.
@@ -72,5 +72,5 @@ pub(super) fn extreme(values: &[Value], ty: &Type, wanted: Ordering) -> Outcome 
 fn type_name(call: Call) -> SqlResult<Expr> {
     let call = call.takes(&[Any])?;
     let name = Value::from(call.ty(0).to_string());
-    Ok(Expr::call(Function::new("TYPEOF", move |_| Ok(name.clone())).seeing_null(), Type::String, call.arguments))
+    Ok(Expr::call(Function::new("TYPEOF", move |_| Ok(name.clone())).accepting_null(), Type::String, call.arguments))
 }

@@ -40,7 +40,7 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
         }
     };
     let ty = compiled.sql_type().map_or(Type::Null, Type::from);
-    let function = Function::new(format!("KSQL {name}"), move |values| stream_plan::evaluate(&compiled, values)).seeing_null();
+    let function = Function::new(format!("KSQL {name}"), move |values| stream_plan::evaluate(&compiled, values)).accepting_null();
     let is_volatile = matches!(name, "RANDOM" | "UUID") && arguments.is_empty();
     Ok(Expr::call(if is_volatile { function.volatile() } else { function }, ty, arguments))
 }

@@ -5,7 +5,7 @@ use ottla_java::decimal::double_value;
 use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::{SqlResult, Value, double_text};
 
-use super::binding::Takes::{Number, Whole};
+use super::binding::Param::{Number, Integer};
 use super::binding::{Call, Definition};
 use crate::expression::Expr;
 use crate::function::Outcome;
@@ -73,7 +73,7 @@ fn to_places(number: &BigDecimal, places: i64, mode: RoundingMode) -> BigDecimal
 }
 
 fn round(call: Call, of_double: fn(f64) -> f64, mode: RoundingMode) -> SqlResult<Expr> {
-    let call = call.takes_at_least(1, &[Number, Whole])?;
+    let call = call.takes_at_least(1, &[Number, Integer])?;
     let ty = rounded_type(&call.arguments[0], call.arguments.get(1));
     call.gives(ty, move |values| match (&values[0], values.get(1).map(integer)) {
         (Value::Double(number), None) if number.abs() < 9e15 => Ok(BigDecimal::from(of_double(*number) as i64).into()),

@@ -3,7 +3,7 @@
 use ottla_sql_language::{SqlError, SqlResult, Value};
 use regex::{Captures, Regex, RegexBuilder};
 
-use super::binding::Takes::Text;
+use super::binding::Param::Text;
 use super::binding::{Call, Definition, Prepared};
 use super::fallback;
 use crate::expression::Expr;

@@ -3,7 +3,7 @@
 use ottla_sql_functions::{Meter, Report};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Takes::{List, Moment, Span, Whole};
+use super::binding::Param::{List, Timestamp, Span, Integer};
 use super::binding::{Call, Definition};
 use super::{Context, fallback};
 use crate::expression::Expr;
@@ -53,7 +53,7 @@ fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {
     if is_of_times(&call) {
         return times(call, includes_end);
     }
-    let call = call.takes_at_least(1, &[Whole, Whole, Whole])?;
+    let call = call.takes_at_least(1, &[Integer, Integer, Integer])?;
     let is_int = call.arguments.iter().all(|argument| argument.ty == Type::Integer);
     call.gives(Type::array(if is_int { Type::Integer } else { Type::BigInt }), move |values| {
         let number = |position: usize| values.get(position).map(|value| i128::from(integer(value)));
@@ -75,7 +75,7 @@ fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {
 
 /// As in PostgreSQL, each time is the one before it plus the step.
 fn times(call: Call, includes_end: bool) -> SqlResult<Expr> {
-    call.takes(&[Moment, Moment, Span])?.gives(Type::array(Type::Timestamp), move |values| {
+    call.takes(&[Timestamp, Timestamp, Span])?.gives(Type::array(Type::Timestamp), move |values| {
         let (start, end, step) = (integer(&values[0]), integer(&values[1]), Interval::of(&values[2]));
         if step.length() == 0 {
             return zero_step();

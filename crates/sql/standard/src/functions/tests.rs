@@ -62,7 +62,7 @@ fn numbers_are_rounded_as_the_standard_says() {
 }
 
 #[test]
-fn texts_count_characters() {
+fn string_functions_count_characters() {
     check(
         "LEN('a😀') ==> 2
         OCTET_LENGTH('a😀') ==> 5
@@ -149,7 +149,7 @@ fn like_agrees_with_its_definition() {
 }
 
 #[test]
-fn times_are_cut_and_taken_apart() {
+fn date_truncation_and_extraction() {
     check(
         "DATE_TRUNC('week', NOW()) ==> 2024-03-04T00:00:00.000
         DATE_TRUNC('QUARTER', '2024-06-30') ==> 2024-04-01T00:00:00.000
@@ -255,7 +255,7 @@ fn table_functions_give_an_element_for_each_row() {
 }
 
 #[test]
-fn other_names_are_the_functions_of_streams() {
+fn other_names_fall_back_to_ksql_functions() {
     check(
         "MASK_LEFT('Abc', COL(CAST(2 AS BIGINT))) ==> Xxc
         CHR(NUMERIC(65)) ==> A
@@ -274,7 +274,7 @@ fn other_names_are_the_functions_of_streams() {
 
 /// The column must stay in the expression, because a later record may give it a type.
 #[test]
-fn every_function_takes_a_column_without_a_value() {
+fn every_function_accepts_a_null_typed_column() {
     const NEEDS_NO_COLUMN: [&str; 9] =
         ["NOW", "CURRENT_TIMESTAMP", "LOCALTIMESTAMP", "CURRENT_DATE", "TODAY", "CURRENT_TIME", "LOCALTIME", "PI", "RANDOM"];
     let has_lambda = |name: &str| matches!(name, "FILTER" | "REDUCE" | "TRANSFORM");

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Takes::{Any, Text, Whole};
+use super::binding::Param::{Any, Text, Integer};
 use super::binding::{Call, Definition};
 use super::{collections, fallback, patterns};
 use crate::expression::{Expr, Kind};
 use crate::function::{Function, Outcome};
-use crate::operators::constants::spelled_number;
-use crate::operators::values::{check_bytes, collected, count, integer, joined, no_value, null_of, raw, text, weighed};
+use crate::operators::constants::parse_if_numeric;
+use crate::operators::values::{check_bytes, collected, count, integer, joined, no_value, null_of, raw, text, size_checked};
 use crate::operators::{cast_to, coerce};
 use crate::types::Type;
 
@@ -18,14 +18,14 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["||"], concatenation),
     (&["CONCAT"], |call| concat(call, false)),
     (&["CONCAT_WS"], |call| concat(call.takes_many(2)?, true)),
-    (&["LOWER", "LCASE"], |call| call.takes(&[Text])?.gives(Type::String, |values| weighed(text(&values[0]).to_lowercase().into()))),
-    (&["UPPER", "UCASE"], |call| call.takes(&[Text])?.gives(Type::String, |values| weighed(text(&values[0]).to_uppercase().into()))),
+    (&["LOWER", "LCASE"], |call| call.takes(&[Text])?.gives(Type::String, |values| size_checked(text(&values[0]).to_lowercase().into()))),
+    (&["UPPER", "UCASE"], |call| call.takes(&[Text])?.gives(Type::String, |values| size_checked(text(&values[0]).to_uppercase().into()))),
     (&["LENGTH", "LEN", "CHAR_LENGTH", "CHARACTER_LENGTH"], length),
     (&["OCTET_LENGTH"], |call| takes_text_or_bytes(call)?.gives(Type::Integer, |values| Ok(count(raw(&values[0]).len())))),
     (&["SUBSTR"], |call| substring(call, false)),
     (&["SUBSTRING"], |call| substring(call, true)),
-    (&["LEFT"], |call| call.takes(&[Text, Whole])?.gives(Type::String, |values| Ok(end_of(text(&values[0]), integer(&values[1]), true)))),
-    (&["RIGHT"], |call| call.takes(&[Text, Whole])?.gives(Type::String, |values| Ok(end_of(text(&values[0]), integer(&values[1]), false)))),
+    (&["LEFT"], |call| call.takes(&[Text, Integer])?.gives(Type::String, |values| Ok(end_of(text(&values[0]), integer(&values[1]), true)))),
+    (&["RIGHT"], |call| call.takes(&[Text, Integer])?.gives(Type::String, |values| Ok(end_of(text(&values[0]), integer(&values[1]), false)))),
     (&["STRPOS"], position),
     (&["INSTR"], |call| if call.arguments.len() <= 2 { position(call) } else { nth_position(call) }),
     (&["BTRIM", "TRIM"], |call| trim(call, true, true)),
@@ -36,11 +36,11 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["REPLACE"], |call| call.takes(&[Text, Text, Text])?.gives(Type::String, replace)),
     (&["TRANSLATE"], |call| call.takes(&[Text, Text, Text])?.gives(Type::String, translate)),
     (&["REVERSE"], |call| call.takes(&[Text])?.gives(Type::String, |values| Ok(text(&values[0]).chars().rev().collect::<String>().into()))),
-    (&["REPEAT"], |call| call.takes(&[Text, Whole])?.gives(Type::String, repeat)),
+    (&["REPEAT"], |call| call.takes(&[Text, Integer])?.gives(Type::String, repeat)),
     (&["ASCII", "UNICODE"], |call| {
         call.takes(&[Text])?.gives(Type::Integer, |values| Ok(text(&values[0]).chars().next().map_or(0, |first| first as i32).into()))
     }),
-    (&["SPLIT_PART"], |call| call.takes(&[Text, Text, Whole])?.gives(Type::String, split_part)),
+    (&["SPLIT_PART"], |call| call.takes(&[Text, Text, Integer])?.gives(Type::String, split_part)),
     (&["STRING_SPLIT", "STR_SPLIT"], |call| fallback::call(Call { name: "SPLIT", ..call.takes(&[Text, Text])? })),
     (&["STRING_TO_ARRAY"], string_to_array),
     (&["STARTS_WITH"], |call| test(call, |text, part| text.starts_with(part))),
@@ -81,7 +81,7 @@ fn concat(call: Call, has_separator: bool) -> SqlResult<Expr> {
         [separator, parts @ ..] if has_separator => joined(parts, separator, is_binary),
         parts => joined(parts, &Value::Null, is_binary),
     });
-    Ok(Expr::call(function.seeing_null(), ty, parts))
+    Ok(Expr::call(function.accepting_null(), ty, parts))
 }
 
 fn length(call: Call) -> SqlResult<Expr> {
@@ -104,12 +104,12 @@ fn split_after(text: &str, characters: i64) -> (&str, &str) {
 /// Positions before 1 consume length. With `counts_back` (ksqlDB, MySQL) they count from the end.
 fn substring(call: Call, counts_back: bool) -> SqlResult<Expr> {
     // As in PostgreSQL, only SUBSTR reads a text of digits as a position.
-    let is_pattern = |start: &Expr| start.ty.is_text() && (counts_back || spelled_number(start.clone()).ty.is_text());
+    let is_pattern = |start: &Expr| start.ty.is_text() && (counts_back || parse_if_numeric(start.clone()).ty.is_text());
     if matches!(&call.arguments[..], [_, start] if start.as_constant().is_some() && is_pattern(start)) {
         return patterns::substring(call);
     }
     let (ty, first) = if *call.ty(0) == Type::Bytes { (Type::Bytes, Any) } else { (Type::String, Text) };
-    call.takes_at_least(2, &[first, Whole, Whole])?.gives(ty, move |values| {
+    call.takes_at_least(2, &[first, Integer, Integer])?.gives(ty, move |values| {
         let start = match integer(&values[1]) {
             position @ ..0 if counts_back => (length_of(&values[0]) as i64 + position).max(0),
             position => position.saturating_sub(1),
@@ -148,7 +148,7 @@ fn nth_position(call: Call) -> SqlResult<Expr> {
     let has_null = call.arguments.iter().any(|argument| argument.as_constant().is_some_and(Value::is_null));
     let mut found = fallback::call(call)?;
     match &mut found.kind {
-        Kind::Call(function) => function.sees_null = false,
+        Kind::Call(function) => function.accepts_null = false,
         Kind::Constant(position) if has_null => *position = Value::Null,
         _ => {}
     }
@@ -169,13 +169,13 @@ fn pad(call: Call, on_left: bool) -> SqlResult<Expr> {
     if *call.ty(0) == Type::Bytes || *call.ty(2) == Type::Bytes {
         return fallback::call(call);
     }
-    call.takes_at_least(2, &[Text, Whole, Text])?.gives(Type::String, move |values| {
+    call.takes_at_least(2, &[Text, Integer, Text])?.gives(Type::String, move |values| {
         let (target, padding) = (integer(&values[1]).max(0), values.get(2).map_or(" ", text));
         let kept = split_after(text(&values[0]), target).0;
         let missing = if padding.is_empty() { 0 } else { usize::try_from(target).unwrap_or(usize::MAX) - kept.chars().count() };
         check_bytes(missing)?;
         let fill: String = padding.chars().cycle().take(missing).collect();
-        weighed(if on_left { [fill.as_str(), kept] } else { [kept, fill.as_str()] }.concat().into())
+        size_checked(if on_left { [fill.as_str(), kept] } else { [kept, fill.as_str()] }.concat().into())
     })
 }
 
@@ -197,7 +197,7 @@ fn translate(values: &[Value]) -> Outcome {
         counterparts.entry(character).or_insert(replacements.next());
     }
     let translated = text(&values[0]).chars().filter_map(|character| counterparts.get(&character).copied().unwrap_or(Some(character)));
-    weighed(translated.collect::<String>().into())
+    size_checked(translated.collect::<String>().into())
 }
 
 fn repeat(values: &[Value]) -> Outcome {
@@ -226,7 +226,7 @@ fn string_to_array(call: Call) -> SqlResult<Expr> {
         (Some(whole), Some(delimiter)) => collected(&mut whole.split(delimiter).map(|part| Ok(part.into()))),
         (Some(whole), None) => collected(&mut whole.chars().map(|character| Ok(character.to_string().into()))),
     });
-    Ok(Expr::call(function.seeing_null(), Type::array(Type::String), call.takes(&[Text, Text])?.arguments))
+    Ok(Expr::call(function.accepting_null(), Type::array(Type::String), call.takes(&[Text, Text])?.arguments))
 }
 
 fn test(call: Call, holds: fn(&str, &str) -> bool) -> SqlResult<Expr> {

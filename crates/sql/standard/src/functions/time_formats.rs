@@ -1,11 +1,10 @@
 //! Prints and reads times by the formats of `strftime` and by PostgreSQL's templates.
 
-use jiff::Timestamp;
 use jiff::fmt::strtime::{self, BrokenDownTime};
 use jiff::tz::{Offset, TimeZone};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Takes::{Moment, Text};
+use super::binding::Param::{Timestamp, Text};
 use super::binding::{Call, Definition, Prepared};
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
@@ -120,7 +119,7 @@ fn pattern(text: &str, is_unpadded: bool) -> Option<(Piece, usize)> {
 }
 
 fn printed(ms: i64, pieces: &[Piece]) -> Result<String, jiff::Error> {
-    let time = BrokenDownTime::from(&Timestamp::from_millisecond(ms)?.to_zoned(TimeZone::UTC));
+    let time = BrokenDownTime::from(&jiff::Timestamp::from_millisecond(ms)?.to_zoned(TimeZone::UTC));
     let mut whole = String::new();
     for Piece { format, width, is_lower_case } in pieces {
         let part = format!("{:<width$}", time.to_string(format)?);
@@ -150,7 +149,7 @@ fn formats(call: &Call, translate: Translate) -> SqlResult<Prepared<Vec<Piece>>>
 }
 
 fn print(call: Call, translate: Translate) -> SqlResult<Expr> {
-    let call = call.takes(&[Moment, Text])?;
+    let call = call.takes(&[Timestamp, Text])?;
     let formats = formats(&call, translate)?;
     call.gives(Type::String, move |values| formats.with(&values[1], |pieces| printed_value(&values[0], pieces)))
 }
@@ -165,7 +164,7 @@ fn strftime(mut call: Call) -> SqlResult<Expr> {
 
 fn name(call: Call, format: &str) -> SqlResult<Expr> {
     let pieces = [piece(format)];
-    call.takes(&[Moment])?.gives(Type::String, move |values| printed_value(&values[0], &pieces))
+    call.takes(&[Timestamp])?.gives(Type::String, move |values| printed_value(&values[0], &pieces))
 }
 
 pub(super) fn read_by_template(call: Call) -> SqlResult<Expr> {

@@ -6,12 +6,12 @@ use ottla_java::time::calendar::{DAY_MS, epoch_day, month_length};
 use ottla_sql_language::ast::ArithmeticOperator::{self, Add, Multiply, Subtract};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Takes::{Any, Moment, Number, Span, Text, Whole};
+use super::binding::Param::{Any, Timestamp, Number, Span, Text, Integer};
 use super::binding::{Call, Definition, Prepared};
 use super::{calendar, fallback, time_formats};
 use crate::expression::Expr;
 use crate::function::Outcome;
-use crate::operators::constants::{constant_text, literal, spelled_number};
+use crate::operators::constants::{constant_text, literal, parse_if_numeric};
 use crate::operators::decimals::{exact, nearest_integer};
 use crate::operators::interval::{HOUR_MS, Interval, MINUTE_MS, out_of_range};
 use crate::operators::values::{double, excerpt, integer, no_value, text};
@@ -23,12 +23,12 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["CURRENT_DATE", "TODAY"], |call| now(call, &Type::Date)),
     (&["CURRENT_TIME", "LOCALTIME"], |call| now(call, &Type::Time)),
     (&["INTERVAL"], interval),
-    (&["DATE"], |call| call.takes(&[Moment]).map(Call::into_arguments).and_then(|[moment]| cast_to(moment, &Type::Date))),
-    (&["MAKE_DATE"], |call| call.takes(&[Whole; 3])?.gives(Type::Date, |values| date(values).map(Value::Date))),
-    (&["MAKE_TIME"], |call| call.takes(&[Whole, Whole, Number])?.gives(Type::Time, |values| clock(values).map(Value::Time))),
+    (&["DATE"], |call| call.takes(&[Timestamp]).map(Call::into_arguments).and_then(|[moment]| cast_to(moment, &Type::Date))),
+    (&["MAKE_DATE"], |call| call.takes(&[Integer; 3])?.gives(Type::Date, |values| date(values).map(Value::Date))),
+    (&["MAKE_TIME"], |call| call.takes(&[Integer, Integer, Number])?.gives(Type::Time, |values| clock(values).map(Value::Time))),
     (&["MAKE_TIMESTAMP"], |call| {
         let body = |values: &[Value]| Ok(Value::Timestamp(i64::from(date(values)?) * DAY_MS + i64::from(clock(&values[3..])?)));
-        call.takes(&[Whole, Whole, Whole, Whole, Whole, Number])?.gives(Type::Timestamp, body)
+        call.takes(&[Integer, Integer, Integer, Integer, Integer, Number])?.gives(Type::Timestamp, body)
     }),
     (&["TO_TIMESTAMP"], from_seconds),
     (&["FROM_UNIXTIME"], from_milliseconds),
@@ -43,7 +43,7 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["TIMEADD"], |call| shift(call, Add, &Type::Time)),
     (&["TIMESUB"], |call| shift(call, Subtract, &Type::Time)),
     (&["DATE_ADD"], |call| {
-        let [moment, span] = call.takes(&[Moment, Span])?.into_arguments();
+        let [moment, span] = call.takes(&[Timestamp, Span])?.into_arguments();
         arithmetic(Add, moment, span)
     }),
 ];
@@ -116,9 +116,9 @@ fn from_seconds(mut call: Call) -> SqlResult<Expr> {
     if call.arguments.len() == 2 {
         return time_formats::read_by_template(call);
     }
-    call.arguments = call.arguments.into_iter().map(spelled_number).collect();
+    call.arguments = call.arguments.into_iter().map(parse_if_numeric).collect();
     if !call.ty(0).is_number() {
-        return call.takes(&[Moment]).map(Call::into_arguments).map(|[moment]| moment);
+        return call.takes(&[Timestamp]).map(Call::into_arguments).map(|[moment]| moment);
     }
     call.takes(&[Number])?.gives(Type::Timestamp, |values| {
         nearest_integer(&(&*exact(&values[0])? * BigDecimal::from(1000))).map(Value::Timestamp).ok_or_else(out_of_range)
@@ -127,7 +127,7 @@ fn from_seconds(mut call: Call) -> SqlResult<Expr> {
 
 fn from_milliseconds(call: Call) -> SqlResult<Expr> {
     let call = Call { identity: "FROM_UNIXTIME", ..call };
-    call.takes(&[Whole])?.gives(Type::Timestamp, |values| Ok(Value::Timestamp(integer(&values[0]))))
+    call.takes(&[Integer])?.gives(Type::Timestamp, |values| Ok(Value::Timestamp(integer(&values[0]))))
 }
 
 fn to_milliseconds(call: Call) -> SqlResult<Expr> {
@@ -135,12 +135,12 @@ fn to_milliseconds(call: Call) -> SqlResult<Expr> {
     if *call.ty(0) == Type::Interval {
         return call.takes(&[Span])?.gives(Type::BigInt, |values| Ok(calendar::epoch_ms(Interval::of(&values[0])).into()));
     }
-    call.takes(&[Moment])?.gives(Type::BigInt, |values| Ok(integer(&values[0]).into()))
+    call.takes(&[Timestamp])?.gives(Type::BigInt, |values| Ok(integer(&values[0]).into()))
 }
 
 /// Converts an instant to a time zone's local time.
 fn in_zone(call: Call) -> SqlResult<Expr> {
-    let call = call.takes(&[Text, Moment])?;
+    let call = call.takes(&[Text, Timestamp])?;
     let unknown = |name: &str| format!("Unknown time zone {}. Name one like 'Europe/Paris' or '+01:00'", excerpt(name));
     let zones = Prepared::new(&call.arguments[0], move |name| ZoneId::of(name).map_err(|_| unknown(name)))?;
     call.gives(Type::Timestamp, move |values| {

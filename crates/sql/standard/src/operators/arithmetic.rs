@@ -4,7 +4,7 @@ use bigdecimal::{BigDecimal, Zero};
 use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::{SqlError, SqlResult, Value};
 
-use super::constants::spelled_number;
+use super::constants::parse_if_numeric;
 use super::decimals::{self, exact};
 use super::interval::Interval;
 use super::mismatch::unsupported;
@@ -31,7 +31,7 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     if is_temporal(&left.ty) || is_temporal(&right.ty) {
         return time_arithmetic::arithmetic(operator, left, right);
     }
-    let (left, right) = (spelled_number(left), spelled_number(right));
+    let (left, right) = (parse_if_numeric(left), parse_if_numeric(right));
     if !left.ty.is_number() || !right.ty.is_number() {
         return Err(unsupported(operator, &left.ty, &right.ty, "Cast both sides to numbers or times."));
     }

@@ -17,7 +17,7 @@ use super::interval::{Interval, out_of_range};
 use super::presentation::{present, presented_type};
 use super::stream_plan;
 use super::time_text::{instant, time_of_day};
-use super::values::{collected, double, excerpt, integer, items, no_value, text, weighed};
+use super::values::{collected, double, excerpt, integer, items, no_value, text, size_checked};
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::types::Type;
@@ -143,7 +143,7 @@ pub(super) fn conversion(from: &Type, to: &Type, digits: Digits) -> Option<Conve
             by(move |map| {
                 let Value::Map(entries) = map else { return Ok(Value::Null) };
                 let entries = entries.iter().map(|(key, value)| Ok((apply(&of_key, key)?, apply(&of_value, value)?)));
-                weighed(Value::Map(Arc::new(entries.collect::<Outcome<_>>()?)))
+                size_checked(Value::Map(Arc::new(entries.collect::<Outcome<_>>()?)))
             })
         }
         (Type::Struct(from), Type::Struct(to)) => between_structs(from, to, digits),
@@ -195,7 +195,7 @@ fn between_structs(from: &[(Name, Type)], to: &[(Name, Type)], digits: Digits) -
             Some((position, convert)) => items(value).get(*position).map_or(Ok(Value::Null), |field| apply(convert, field)),
             None => Ok(Value::Null),
         };
-        weighed(Value::Struct(sources.iter().map(field).collect::<Outcome<_>>()?))
+        size_checked(Value::Struct(sources.iter().map(field).collect::<Outcome<_>>()?))
     })
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_sql_language::{Name, SqlError, SqlResult};
 
 use super::cast::{Digits, cast_to, keeps_values};
-use super::constants::{constant_text, spelled_number};
+use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::widened;
 use super::time_text::instant;
 use super::values::excerpt;
@@ -75,7 +75,7 @@ pub(super) fn advice(left: &Type, right: &Type) -> &'static str {
 /// Returns the common type of values, and the values converted to it.
 pub(crate) fn unify(mut values: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
     if values.iter().any(|value| value.ty.is_number()) {
-        values = values.into_iter().map(spelled_number).collect();
+        values = values.into_iter().map(parse_if_numeric).collect();
     }
     let has_time_text = values.iter().any(|value| value.ty == Type::TimeText);
     let (mut common, mut are_constants) = (Type::Null, true);

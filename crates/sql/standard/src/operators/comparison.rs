@@ -6,7 +6,7 @@ use ottla_wire::internal::SharedSort;
 
 use super::cast::{Digits, cast_to, conversion};
 use super::common_type::{advice, coerce, common_type, unify};
-use super::constants::{constant_text, spelled_number};
+use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::ANY_DECIMAL;
 use super::interval::Interval;
 use super::leaves::{with_leaf_types, with_leaves};
@@ -49,7 +49,7 @@ pub(crate) fn comparable(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)> {
 
 /// Gives a constant the type of the other side, unless that would change its value.
 fn fitted_to(constant: Expr, other: &Expr) -> Expr {
-    let constant = if other.ty.is_number() { spelled_number(constant) } else { constant };
+    let constant = if other.ty.is_number() { parse_if_numeric(constant) } else { constant };
     let Some(value) = constant.as_constant() else { return constant };
     if let Some(micros) = constant_text(&constant).and_then(instant) {
         // A TIMESTAMP would lose the microseconds.
@@ -135,7 +135,7 @@ pub(crate) fn in_list(value: Expr, list: Vec<Expr>) -> SqlResult<Expr> {
     }
     tests.extend(sets.into_iter().map(|(wanted, ty, members)| in_set(wanted, ty, members)));
     Ok(match tests.len() {
-        0 => Expr::call(Function::new("IN NOTHING", |_| Ok(false.into())).seeing_null(), Type::Boolean, vec![value]),
+        0 => Expr::call(Function::new("IN NOTHING", |_| Ok(false.into())).accepting_null(), Type::Boolean, vec![value]),
         1 => tests.remove(0),
         _ => Expr::new(Kind::Or, Type::Boolean, tests),
     })
@@ -187,5 +187,5 @@ fn search(value: Expr, array: Expr) -> SqlResult<Expr> {
         let is_unknown = !is_found && elements.iter().any(|element| element.is_null() || wanted.is_null());
         Ok(if is_unknown { Value::Null } else { is_found.into() })
     });
-    Ok(Expr::call(function.seeing_null(), Type::Boolean, operands))
+    Ok(Expr::call(function.accepting_null(), Type::Boolean, operands))
 }

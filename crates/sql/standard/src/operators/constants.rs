@@ -45,7 +45,7 @@ pub(crate) fn constant_text(expression: &Expr) -> Option<&str> {
 }
 
 /// Reads a constant text that holds a number as that number, and leaves all else as it is.
-pub(crate) fn spelled_number(expression: Expr) -> Expr {
+pub(crate) fn parse_if_numeric(expression: Expr) -> Expr {
     let number = constant_text(&expression).map(trim).and_then(|text| match text.parse::<i64>() {
         Ok(number) => Some(i32::try_from(number).map_or(Value::BigInt(number), Value::Integer)),
         Err(_) => decimals::parse(text).map(Value::from),

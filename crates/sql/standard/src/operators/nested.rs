@@ -8,10 +8,10 @@ use ottla_wire::common::suggest::closest;
 
 use super::cast::{cast_to, to_integer};
 use super::common_type::{coerce, common_type, unify};
-use super::constants::{constant_text, spelled_number};
+use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::padded;
 use super::field_names::{only, position_of, same_but_for_case};
-use super::values::{integer, items, null_of, text, weighed};
+use super::values::{integer, items, null_of, text, size_checked};
 use crate::expression::Expr;
 use crate::function::Function;
 use crate::ordering::compare;
@@ -66,7 +66,7 @@ fn constructed(name: &str, ty: Type, parts: Vec<Expr>, make: impl Fn(&[Value]) -
         let limits = format!("{MAX_TYPE_PARTS} parts or {MAX_TYPE_DEPTH} levels");
         return Err(SqlError::new(format!("The type of this {name} has more than {limits}. Nest fewer values.")));
     }
-    Ok(Expr::call(Function::new(name, move |values| weighed(make(values))).seeing_null(), ty, parts))
+    Ok(Expr::call(Function::new(name, move |values| size_checked(make(values))).accepting_null(), ty, parts))
 }
 
 fn is_small(ty: &Type, depth: usize, parts: &mut usize) -> bool {
@@ -124,7 +124,7 @@ pub(crate) fn subscript(base: Expr, index: Expr) -> SqlResult<Expr> {
         (Type::Null, _) => Ok(null_of(vec![base, index])),
         (Type::Struct(_), Some(name)) => field(base, name),
         (Type::Array(item), _) => {
-            let index = to_integer(spelled_number(index), &Type::BigInt).map_err(|error| error.prefixed("The index of an ARRAY: "))?;
+            let index = to_integer(parse_if_numeric(index), &Type::BigInt).map_err(|error| error.prefixed("The index of an ARRAY: "))?;
             Ok(Expr::strict("ELEMENT", Type::clone(&item), vec![base, index], |values| {
                 let (elements, position) = (items(&values[0]), integer(&values[1]));
                 let index = if position < 0 { elements.len() as i64 + position } else { position - 1 };

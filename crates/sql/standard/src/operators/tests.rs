@@ -169,7 +169,7 @@ fn a_quotient_has_twenty_digits_whatever_the_scales_of_its_operands() {
 }
 
 #[test]
-fn casts_round_and_tell_what_they_cannot_do() {
+fn casts_round_or_report_errors() {
     check(
         "CAST(2.5 AS INT) ==> 3
         CAST(-2.5 AS INT) ==> -3
@@ -232,7 +232,7 @@ fn times_and_intervals_have_arithmetic() {
 }
 
 #[test]
-fn the_texts_of_times_and_intervals_are_read_back() {
+fn time_and_interval_strings_round_trip() {
     let values = (-62_000_000_000_000..253_000_000_000_000_i64, -30_000..30_000_i64, "[0-9a-zé:.+ TZP-]{0,30}");
     let run = TestRunner::deterministic().run(&values, |(ms, months, noise)| {
         assert_eq!(time_text::instant(&timestamp_text(ms)), Some(ms * 1000));
@@ -286,7 +286,7 @@ fn comparisons_convert_both_sides() {
 }
 
 #[test]
-fn a_constant_gives_way_to_a_column() {
+fn constant_is_coerced_to_the_column_type() {
     for text in [
         "COL(1) = 2.0",
         "COL(5000000000) > 1",
@@ -307,7 +307,7 @@ fn casts_that_differ_stay_unequal_after_a_coercion() {
 }
 
 #[test]
-fn short_and_long_lists_have_the_logic_of_null() {
+fn short_and_long_in_lists_use_three_valued_logic() {
     for more in ["", ", 10, 11, 12.5, 13, 14, 15, 16, 1e9"] {
         check(&format!(
             "COL(2) IN (1, 2.0, NULL{more}) ==> true
@@ -326,7 +326,7 @@ fn short_and_long_lists_have_the_logic_of_null() {
 }
 
 #[test]
-fn a_list_repeats_no_large_or_volatile_value() {
+fn in_list_evaluates_large_or_volatile_operand_once() {
     let nested = (0..30).fold("COL(true)".to_owned(), |value, _| format!("({value} IN (COL(true), COL(NULL)))"));
     assert!(Binder::default().parse(&nested).unwrap().walk().count() < 1000);
     check(&format!("{nested} ==> true"));
@@ -335,7 +335,7 @@ fn a_list_repeats_no_large_or_volatile_value() {
 }
 
 #[test]
-fn constructors_find_one_type_and_parts_can_be_taken() {
+fn constructors_unify_types_and_support_element_access() {
     check(
         "ARRAY[1, '2', NULL, 5000000000] ==> [1, 2, null, 5000000000] :: ARRAY<BIGINT>
         ARRAY[1, '2.5'] ==> [1.0, 2.5]
@@ -362,7 +362,7 @@ fn constructors_find_one_type_and_parts_can_be_taken() {
 }
 
 #[test]
-fn a_type_cannot_double_without_end() {
+fn type_growth_is_bounded() {
     let double = |value: Expr, _| {
         let column = Expr::column(ColumnId(0), value.ty);
         structure(vec![("A".into(), column.clone()), ("B".into(), column)])

@@ -7,7 +7,7 @@ use ottla_sql_language::{SqlResult, Value};
 
 use super::cast::{to_integer, to_timestamp};
 use super::common_type::coerce;
-use super::constants::{constant_text, spelled_number};
+use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::{self, exact};
 use super::interval::{Interval, out_of_range};
 use super::mismatch::unsupported;
@@ -77,7 +77,7 @@ fn advice(left: &Type, right: &Type) -> &'static str {
 fn typed(operand: Expr, operator: ArithmeticOperator, other: &Type) -> SqlResult<Expr> {
     let Some(text) = constant_text(&operand).filter(|_| operand.ty == Type::String) else { return Ok(operand) };
     if matches!(operator, Multiply | Divide) {
-        return Ok(spelled_number(operand));
+        return Ok(parse_if_numeric(operand));
     }
     let to = match other {
         Type::Time if operator == Subtract && time_text::time_of_day(text).is_some() => Type::Time,

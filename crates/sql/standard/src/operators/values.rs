@@ -11,7 +11,7 @@ use crate::types::Type;
 
 /// The size overhead of each element, entry or field.
 const ELEMENT_BYTES: usize = 16;
-const QUOTED_CHARACTERS: usize = 100;
+const MAX_EXCERPT_CHARS: usize = 100;
 
 /// Returns the result of an operation on a value whose type is NULL.
 pub(crate) fn null_of(operands: Vec<Expr>) -> Expr {
@@ -80,7 +80,7 @@ pub(crate) fn no_value<T>(message: impl Into<String>) -> Outcome<T> {
 
 /// Quotes the beginning of a text for a message.
 pub(crate) fn excerpt(text: &str) -> String {
-    let shown: String = text.chars().take(QUOTED_CHARACTERS).collect();
+    let shown: String = text.chars().take(MAX_EXCERPT_CHARS).collect();
     format!("'{}{}'", shown.escape_debug(), if shown.len() < text.len() { "…" } else { "" })
 }
 
@@ -98,25 +98,25 @@ pub(crate) fn check_elements(count: usize) -> Outcome<()> {
 }
 
 /// Checks a value's written size, which can far exceed its memory if elements are shared.
-pub(crate) fn weighed(value: Value) -> Outcome {
-    weigh(&value, &mut 0).map(|()| value)
+pub(crate) fn size_checked(value: Value) -> Outcome {
+    add_size(&value, &mut 0).map(|()| value)
 }
 
-fn weigh(value: &Value, total: &mut usize) -> Outcome<()> {
+fn add_size(value: &Value, total: &mut usize) -> Outcome<()> {
     match value {
         Value::String(text) => *total += text.len(),
         Value::Bytes(bytes) => *total += bytes.len(),
         Value::Decimal(number) => *total += number.as_bigint_and_scale().0.bits() as usize / 3,
-        Value::Array(items) | Value::Struct(items) => items.iter().try_for_each(|item| weigh_element(item, total))?,
-        Value::Map(entries) => entries.iter().try_for_each(|(key, value)| weigh_element(key, total).and_then(|()| weigh(value, total)))?,
+        Value::Array(items) | Value::Struct(items) => items.iter().try_for_each(|item| add_element_size(item, total))?,
+        Value::Map(entries) => entries.iter().try_for_each(|(key, value)| add_element_size(key, total).and_then(|()| add_size(value, total)))?,
         _ => {}
     }
     check_bytes(*total)
 }
 
-pub(crate) fn weigh_element(value: &Value, total: &mut usize) -> Outcome<()> {
+pub(crate) fn add_element_size(value: &Value, total: &mut usize) -> Outcome<()> {
     *total += ELEMENT_BYTES;
-    weigh(value, total)
+    add_size(value, total)
 }
 
 /// Collects an array, and stops at the first element that fails or passes the limit.
@@ -124,7 +124,7 @@ pub(crate) fn collected(elements: &mut dyn Iterator<Item = Outcome>) -> Outcome 
     let (mut all, mut size) = (Vec::new(), 0);
     for element in elements {
         let element = element?;
-        weigh_element(&element, &mut size)?;
+        add_element_size(&element, &mut size)?;
         all.push(element);
     }
     Ok(Value::Array(all.into()))

@@ -7,13 +7,13 @@ mod pruning;
 
 pub(crate) use self::conditions::conjuncts;
 use crate::expression::Expr;
-use crate::plan::{Op, Plan, Program, Step};
+use crate::plan::{Op, Plan, QueryPlan, Step};
 use crate::tables::{Scan, Table};
 
 /// Returns the scans that are left.
-pub(crate) fn rewrite(program: &mut Program, tables: &[Table]) -> Vec<Scan> {
+pub(crate) fn rewrite(program: &mut QueryPlan, tables: &[Table]) -> Vec<Scan> {
     inline_shared(program);
-    let Program { root, subqueries, shared, types, .. } = program;
+    let QueryPlan { root, subqueries, shared, types, .. } = program;
     for plan in std::iter::once(root).chain(subqueries.iter_mut().map(|subquery| &mut subquery.plan)).chain(shared) {
         conditions::push_down(plan, Vec::new());
         join_keys::compute_keys(plan, types);
@@ -23,8 +23,8 @@ pub(crate) fn rewrite(program: &mut Program, tables: &[Table]) -> Vec<Scan> {
 }
 
 /// Inlines CTEs that are used once, so that conditions can be pushed into them.
-fn inline_shared(program: &mut Program) {
-    let Program { root, subqueries, shared, .. } = program;
+fn inline_shared(program: &mut QueryPlan) {
+    let QueryPlan { root, subqueries, shared, .. } = program;
     let mut uses = vec![0_usize; shared.len()];
     for plan in std::iter::once(&*root).chain(subqueries.iter().map(|subquery| &subquery.plan)).chain(&*shared).flat_map(Plan::walk) {
         if let Op::Shared { index, .. } = plan.op {

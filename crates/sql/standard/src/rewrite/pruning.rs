@@ -1,7 +1,7 @@
 //! Drops the columns and calls that nothing needs, from the result down to the scans.
 
 use crate::expression::{Expr, Kind};
-use crate::plan::{Columns, Op, Plan, Program, Read, Set, Step, Subquery, columns_of_order};
+use crate::plan::{Columns, Op, Plan, QueryPlan, Read, Set, Step, Subquery, columns_of_order};
 use crate::tables::Scan;
 
 struct Pruning<'a> {
@@ -14,7 +14,7 @@ struct Pruning<'a> {
 }
 
 /// Returns the scans that the result depends on.
-pub(super) fn prune(program: &mut Program) -> Vec<Scan> {
+pub(super) fn prune(program: &mut QueryPlan) -> Vec<Scan> {
     let mut pruning = Pruning {
         needed: program.outputs.iter().copied().chain(columns_of_order(&program.order)).collect(),
         seen_subqueries: vec![false; program.subqueries.len()],

@@ -44,7 +44,7 @@ pub(super) fn all_of(conditions: &[String]) -> String {
 }
 
 #[derive(Clone)]
-pub(super) struct Stored {
+pub(super) struct TempTable {
     pub(super) name: String,
     pub(super) columns: Vec<ColumnId>,
     pub(super) rows: u64,
@@ -55,7 +55,7 @@ pub(super) struct Block {
     pub(super) from: String,
     pub(super) is_join: bool,
     /// The tables that stand directly after FROM.
-    pub(super) tables: Vec<Stored>,
+    pub(super) tables: Vec<TempTable>,
     /// The columns that FROM has.
     pub(super) columns: Vec<ColumnId>,
     pub(super) conditions: Vec<String>,
@@ -68,7 +68,7 @@ pub(super) struct Block {
 }
 
 impl Block {
-    pub(super) fn of(table: Stored) -> Block {
+    pub(super) fn of(table: TempTable) -> Block {
         Block { from: table.name.clone(), columns: table.columns.clone(), tables: vec![table], ..Block::default() }
     }
 

@@ -19,7 +19,7 @@ use crate::encoding::{from_sqlite, to_sqlite};
 use crate::evaluation::Frame;
 use crate::function::{Failure, Outcome};
 use crate::limits::Limits;
-use crate::plan::Program;
+use crate::plan::QueryPlan;
 use crate::tables::Host;
 use crate::types::Type;
 
@@ -36,7 +36,7 @@ const NESTED_STEP: &str = "The step of a recursion can only join, filter and sel
     Move DISTINCT, GROUP BY, UNNEST, window functions and subqueries of FROM to a WITH before it, or to the query after it.";
 
 #[derive(Default)]
-struct Shared {
+struct CallbackState {
     frame: Frame,
     further_failures: u64,
     /// Why a function has ended the query.
@@ -46,10 +46,10 @@ struct Shared {
 }
 
 #[derive(Clone)]
-struct Calling(Arc<Mutex<Shared>>);
+struct Callbacks(Arc<Mutex<CallbackState>>);
 
-impl Calling {
-    fn lock(&self) -> MutexGuard<'_, Shared> {
+impl Callbacks {
+    fn lock(&self) -> MutexGuard<'_, CallbackState> {
         self.0.lock()
     }
 
@@ -68,7 +68,7 @@ impl Calling {
 
 pub(super) struct Database {
     connection: Connection,
-    calling: Calling,
+    calling: Callbacks,
     pub(super) max_bytes: usize,
     /// The size of the states of all aggregates.
     state_bytes: Arc<AtomicUsize>,
@@ -80,11 +80,11 @@ impl Database {
         let mut connection = Connection::open("")?;
         let is_cancelled = limits.is_cancelled.clone();
         connection.progress_handler(CHECK_EVERY, Some(move || is_cancelled.load(Relaxed)))?;
-        let calling = Calling(Arc::new(Mutex::new(Shared { is_cancelled: limits.is_cancelled.clone(), ..Shared::default() })));
+        let calling = Callbacks(Arc::new(Mutex::new(CallbackState { is_cancelled: limits.is_cancelled.clone(), ..CallbackState::default() })));
         let database = Database { connection, calling, max_bytes: limits.max_bytes, state_bytes: Arc::default() };
         let kib = (limits.max_bytes / 16).min(MAX_CACHE_BYTES) >> 10;
         database.execute(&format!("PRAGMA journal_mode = OFF; PRAGMA temp_store = FILE; PRAGMA cache_size = -{kib}; BEGIN"))?;
-        let only = Only(database.calling.clone());
+        let only = SingleRow(database.calling.clone());
         database.checked(database.connection.create_aggregate_function("only", 1, FunctionFlags::default(), only))?;
         Ok(database)
     }
@@ -130,7 +130,7 @@ impl Database {
         Ok((filled, count))
     }
 
-    pub(super) fn each_row(&self, statement: &str, program: &Program, host: &mut dyn Host) -> anyhow::Result<()> {
+    pub(super) fn each_row(&self, statement: &str, program: &QueryPlan, host: &mut dyn Host) -> anyhow::Result<()> {
         let mut statement = self.checked(self.connection.prepare(statement))?;
         let (mut rows, mut frame) = (statement.raw_query(), Frame::default());
         while let Some(row) = self.checked(rows.next())? {
@@ -178,7 +178,7 @@ impl Database {
     }
 
     pub(super) fn define_aggregate(&self, name: &str, aggregate: &Aggregate, types: Vec<Type>, is_sliding: bool) -> anyhow::Result<()> {
-        let folding = Folding {
+        let folding = SqliteAggregate {
             aggregate: aggregate.clone(),
             types,
             is_sliding,
@@ -191,7 +191,7 @@ impl Database {
     }
 }
 
-struct Folding {
+struct SqliteAggregate {
     aggregate: Aggregate,
     types: Vec<Type>,
     is_sliding: bool,
@@ -199,7 +199,7 @@ struct Folding {
     state_bytes: Arc<AtomicUsize>,
     /// The size of the last result, which SQLite keeps as a part of the row.
     result_bytes: Cell<usize>,
-    calling: Calling,
+    calling: Callbacks,
 }
 
 struct State {
@@ -225,7 +225,7 @@ impl Drop for State {
     }
 }
 
-impl Folding {
+impl SqliteAggregate {
     fn start(&self) -> State {
         let accumulator = if self.is_sliding { self.aggregate.start_sliding() } else { self.aggregate.start() };
         State { accumulator: AssertUnwindSafe(accumulator), bytes: 0, total: self.state_bytes.clone() }
@@ -241,7 +241,7 @@ impl Folding {
     }
 }
 
-impl functions::Aggregate<State, Stored> for Folding {
+impl functions::Aggregate<State, Stored> for SqliteAggregate {
     fn init(&self, _: &mut Context<'_>) -> rusqlite::Result<State> {
         Ok(self.start())
     }
@@ -266,7 +266,7 @@ impl functions::Aggregate<State, Stored> for Folding {
     }
 }
 
-impl WindowAggregate<State, Stored> for Folding {
+impl WindowAggregate<State, Stored> for SqliteAggregate {
     fn value(&self, state: Option<&mut State>) -> rusqlite::Result<Stored> {
         let outcome = state.map_or_else(|| self.start().accumulator.result(), |state| state.accumulator.result());
         self.calling.compute(|frame| {
@@ -283,9 +283,9 @@ impl WindowAggregate<State, Stored> for Folding {
 }
 
 /// Returns a scalar subquery's only row. SQLite would silently take the first of several.
-struct Only(Calling);
+struct SingleRow(Callbacks);
 
-impl functions::Aggregate<Option<Stored>, Stored> for Only {
+impl functions::Aggregate<Option<Stored>, Stored> for SingleRow {
     fn init(&self, _: &mut Context<'_>) -> rusqlite::Result<Option<Stored>> {
         Ok(None)
     }

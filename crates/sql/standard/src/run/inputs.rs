@@ -3,7 +3,7 @@
 use anyhow::bail;
 use ottla_sql_language::ast::ComparisonOperator;
 
-use super::blocks::{Block, Stored, names};
+use super::blocks::{Block, TempTable, names};
 use super::reading::{Reader, Store};
 use super::statements::Writer;
 use crate::expression::{ColumnId, Expr, Kind};
@@ -25,13 +25,13 @@ impl Writer<'_> {
         &mut self,
         columns: Vec<ColumnId>,
         fill: impl FnOnce(&mut Reader<'_>, Store<'_>) -> anyhow::Result<T>,
-    ) -> anyhow::Result<(T, Stored)> {
+    ) -> anyhow::Result<(T, TempTable)> {
         let name = self.create(&columns)?;
         let (filled, rows) = self.database.fill(&name, columns.len(), |store| fill(&mut self.reader, store))?;
-        Ok((filled, Stored { name, columns, rows }))
+        Ok((filled, TempTable { name, columns, rows }))
     }
 
-    pub(super) fn read(&mut self, read: &Read, first: Option<(&[SortKey], usize)>) -> anyhow::Result<Stored> {
+    pub(super) fn read(&mut self, read: &Read, first: Option<(&[SortKey], usize)>) -> anyhow::Result<TempTable> {
         let fill = |reader: &mut Reader<'_>, store: Store<'_>| match first {
             Some(first) => reader.store_first(read, first, store),
             None => reader.store_all(read, store),
@@ -40,7 +40,7 @@ impl Writer<'_> {
     }
 
     /// Returns `None` if SQLite has to group.
-    pub(super) fn grouped_in_memory(&mut self, grouping: &Grouping, input: &Plan) -> anyhow::Result<Option<Stored>> {
+    pub(super) fn grouped_in_memory(&mut self, grouping: &Grouping, input: &Plan) -> anyhow::Result<Option<TempTable>> {
         let Op::Read(read) = &input.op else { return Ok(None) };
         if !grouping.calls.iter().all(|(_, call)| read.is_in(&call.order)) {
             return Ok(None);
@@ -49,17 +49,17 @@ impl Writer<'_> {
         self.table(columns, |reader, store| reader.store_groups(read, grouping, store)).map(|(fits, table)| fits.then_some(table))
     }
 
-    fn stored(&mut self, block: &Block) -> anyhow::Result<Stored> {
+    fn stored(&mut self, block: &Block) -> anyhow::Result<TempTable> {
         if block.is_table() {
             return Ok(block.tables[0].clone());
         }
         let columns = block.among(&self.program.needed);
         let name = self.create(&columns)?;
         let rows = self.database.insert(&format!("INSERT INTO {name} {}", block.select(&columns)))?;
-        Ok(Stored { name, columns, rows })
+        Ok(TempTable { name, columns, rows })
     }
 
-    pub(super) fn shared_table(&mut self, index: usize) -> anyhow::Result<Stored> {
+    pub(super) fn shared_table(&mut self, index: usize) -> anyhow::Result<TempTable> {
         if let Some(table) = self.shared.get(&index) {
             return Ok(table.clone());
         }
@@ -113,14 +113,14 @@ impl Writer<'_> {
         Ok(())
     }
 
-    pub(super) fn recursion(&mut self, compound: &str, working: &[ColumnId], columns: &[ColumnId]) -> anyhow::Result<Stored> {
+    pub(super) fn recursion(&mut self, compound: &str, working: &[ColumnId], columns: &[ColumnId]) -> anyhow::Result<TempTable> {
         let name = self.create(columns)?;
         let with = format!("WITH RECURSIVE working({}) AS ({compound} LIMIT {MAX_RECURSION_ROWS} + 1)", names(working));
         let rows = self.database.insert(&format!("{with} INSERT INTO {name} SELECT * FROM working"))?;
         if rows > MAX_RECURSION_ROWS {
             bail!("A recursion has made more than {MAX_RECURSION_ROWS} rows. Give its step a WHERE that ends it.");
         }
-        Ok(Stored { name, columns: columns.to_vec(), rows })
+        Ok(TempTable { name, columns: columns.to_vec(), rows })
     }
 }
 
@@ -130,7 +130,7 @@ fn is_fixed(plan: &Plan) -> bool {
 }
 
 /// Returns the table's column in a comparison with something from elsewhere.
-fn key_of(condition: &Expr, table: &Stored) -> Option<(ComparisonOperator, ColumnId)> {
+fn key_of(condition: &Expr, table: &TempTable) -> Option<(ComparisonOperator, ColumnId)> {
     let (Kind::Compare(operator), [left, right]) = (&condition.kind, &condition.arguments[..]) else { return None };
     let is_foreign = |side: &Expr| !side.columns().is_empty() && side.columns().iter().all(|id| !table.columns.contains(id));
     let key = |own: &Expr, other| own.as_column().filter(|id| table.columns.contains(id) && is_foreign(other));

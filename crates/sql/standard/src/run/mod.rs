@@ -7,7 +7,7 @@ mod blocks;
 mod database;
 mod inputs;
 mod reading;
-mod remembered;
+mod memoize;
 mod scalars;
 mod statements;
 
@@ -17,10 +17,10 @@ use self::database::Database;
 use self::reading::Reader;
 use self::statements::Writer;
 use crate::limits::Limits;
-use crate::plan::{Op, Program};
+use crate::plan::{Op, QueryPlan};
 use crate::tables::Host;
 
-pub(crate) fn run(program: &Program, host: &mut dyn Host, limits: &Limits) -> anyhow::Result<()> {
+pub(crate) fn run(program: &QueryPlan, host: &mut dyn Host, limits: &Limits) -> anyhow::Result<()> {
     let mut reader = Reader::new(host, limits);
     if let Op::Read(read) = &program.root.op
         && read.is_in(&program.order)

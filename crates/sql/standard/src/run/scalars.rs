@@ -7,7 +7,7 @@ use super::blocks::name;
 use super::statements::Writer;
 use crate::encoding::{from_sqlite, to_sqlite};
 use crate::expression::{ColumnId, Expr, Kind};
-use crate::plan::{Subquery, Usage};
+use crate::plan::{Subquery, SubqueryKind};
 use crate::types::Type;
 
 /// SQLite limits expression depth, and each operand of a chain adds a level.
@@ -92,9 +92,9 @@ impl Writer<'_> {
             anyhow::bail!("The query repeats its subqueries more than {MAX_MENTIONS} times. Select their results in a WITH.");
         }
         Ok(match usage {
-            Usage::Exists => format!("(EXISTS ({select}))"),
-            Usage::Value => self.remembered(plan, format!("(SELECT only({}) FROM ({select} LIMIT 2))", name(outputs[0])))?,
-            Usage::In => format!("(({}) IN ({select}))", self.scalars(&arguments[..outputs.len()])?.join(", ")),
+            SubqueryKind::Exists => format!("(EXISTS ({select}))"),
+            SubqueryKind::Value => self.remembered(plan, format!("(SELECT only({}) FROM ({select} LIMIT 2))", name(outputs[0])))?,
+            SubqueryKind::In => format!("(({}) IN ({select}))", self.scalars(&arguments[..outputs.len()])?.join(", ")),
         })
     }
 

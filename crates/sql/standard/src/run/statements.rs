@@ -4,22 +4,22 @@ use std::collections::HashMap;
 
 use ottla_sql_language::standard::{FrameBound, FrameUnit, JoinKind, SetOperator};
 
-use super::blocks::{Block, Stored, all_of, clause, name, names, order_by};
+use super::blocks::{Block, TempTable, all_of, clause, name, names, order_by};
 use super::database::Database;
 use super::reading::Reader;
 use crate::aggregates::Aggregate;
 use crate::expression::{ColumnId, Expr};
-use crate::plan::{AggregateCall, Grouping, Op, Plan, Program, Set, WindowCall, WindowFrame, WindowFunction, columns_of_order};
+use crate::plan::{AggregateCall, Grouping, Op, Plan, QueryPlan, Set, WindowCall, WindowFrame, WindowFunction, columns_of_order};
 
 /// These need nothing but NULL and the order of values, which the encoding keeps.
 const SQLITES_AGGREGATES: [&str; 3] = ["COUNT", "MIN", "MAX"];
 
 pub(super) struct Writer<'a> {
-    pub(super) program: &'a Program,
+    pub(super) program: &'a QueryPlan,
     pub(super) database: &'a Database,
     pub(super) reader: Reader<'a>,
     /// The materialized CTEs and the generated subqueries, by index.
-    pub(super) shared: HashMap<usize, Stored>,
+    pub(super) shared: HashMap<usize, TempTable>,
     pub(super) subqueries: HashMap<usize, (String, usize)>,
     /// The number of subquery references. Each entry of `subqueries` has its own count.
     pub(super) mentions: usize,
@@ -34,7 +34,7 @@ impl Writer<'_> {
     }
 
     pub(super) fn result(&mut self) -> anyhow::Result<String> {
-        let Program { root, outputs, order, needed, .. } = self.program;
+        let QueryPlan { root, outputs, order, needed, .. } = self.program;
         let block = self.block(root)?.open_to(&columns_of_order(order).collect(), needed);
         Ok(block.select(outputs) + &order_by(order))
     }

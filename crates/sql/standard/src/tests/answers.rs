@@ -30,7 +30,7 @@ fn groups_come_in_the_order_of_their_first_rows() {
 }
 
 #[test]
-fn a_repeated_key_has_the_column_and_not_its_alias() {
+fn repeated_group_key_resolves_to_the_column_not_the_alias() {
     check(&[
         ("SELECT km / 20 AS km, COUNT(*) FROM trips GROUP BY km / 20 HAVING km / 20 > 1", "2 2"),
         ("SELECT -km AS km FROM trips GROUP BY 1 ORDER BY -km LIMIT 2", "-50; -40"),
@@ -129,7 +129,7 @@ fn window_functions() {
 }
 
 #[test]
-fn a_filter_that_leaves_out_the_rows_before_all_frames_leaves_out_no_others() {
+fn window_filter_on_rows_before_all_frames_drops_no_others() {
     let over = "FILTER (WHERE km > 20) OVER (ORDER BY km ROWS BETWEEN 1 FOLLOWING AND 2 FOLLOWING) FROM trips ORDER BY km";
     for (call, rows) in [("SUM(km)", "30; 70; 90; 50; -"), ("COUNT(*)", "1; 2; 2; 1; 0"), ("MIN(km)", "30; 30; 40; 50; -")] {
         check(&[(&format!("SELECT {call} {over}"), rows)]);
@@ -152,7 +152,7 @@ fn nested_values_and_times() {
 }
 
 #[test]
-fn two_texts_of_one_time_are_one_value() {
+fn time_strings_for_the_same_instant_are_equal() {
     check(&[
         ("SELECT t, COUNT(*) FROM noon GROUP BY t HAVING t > '2026-01-01'", "2026-01-01T12:00:00Z 2"),
         ("SELECT COUNT(DISTINCT t) FROM noon", "1"),
@@ -177,13 +177,13 @@ fn a_value_that_fails_is_null_and_is_reported_once() {
 }
 
 #[test]
-fn all_can_be_nested_deeply() {
+fn deeply_nested_queries_run() {
     let nested = (0..20).fold("SELECT km FROM trips".to_owned(), |inner, _| format!("SELECT km FROM trips WHERE km >= ALL ({inner})"));
     check(&[(&nested, "50")]);
 }
 
 #[test]
-fn a_call_is_known_by_the_name_of_its_function() {
+fn unaliased_call_can_be_referenced_by_function_name() {
     check(&[
         ("SELECT city, COUNT(*) FROM trips GROUP BY city ORDER BY count, city", "Rome 1; - 1; Oslo 3"),
         ("SELECT LOWER(city) FROM weather GROUP BY lower ORDER BY lower", "bern; oslo"),

@@ -26,7 +26,7 @@ fn without_rows_only_the_total_is_left() {
 }
 
 #[test]
-fn what_sets_cannot_have_is_refused() {
+fn unsupported_grouping_sets_are_rejected() {
     for (query, expected) in [
         ("SELECT GROUPING(km) FROM trips GROUP BY ROLLUP (city)", "only keys of GROUP BY"),
         ("SELECT 1 FROM trips WHERE GROUPING(city) = 0 GROUP BY city", "Use HAVING"),

@@ -2,7 +2,7 @@
 
 use ottla_sql_language::ast::SourceKind;
 
-use super::{Memory, check, sample};
+use super::{MockHost, check, sample};
 use crate::{Role, Type};
 
 #[test]
@@ -15,7 +15,7 @@ fn a_table_has_the_last_row_of_each_key() {
 }
 
 #[test]
-fn the_number_of_an_aggregate_groups_as_a_constant() {
+fn group_by_ordinal_of_an_aggregate_is_a_constant_key() {
     check(&[
         ("SELECT COUNT(*), MAX(km) FROM trips GROUP BY 1", "5 50"),
         ("SELECT COUNT(*) FROM trips WHERE km > 50 GROUP BY 1", ""),
@@ -46,7 +46,7 @@ fn windows_of_time() {
 #[test]
 fn the_keys_of_windowed_sources_match_in_the_same_window() {
     for (join, expected) in [("b ON a.k = b.k", "2"), ("b ON a.k = b.k AND TRUE", "4"), ("a b ON a.k = b.k", "4")] {
-        let mut memory = Memory::default();
+        let mut memory = MockHost::default();
         for name in ["A", "B"] {
             let rows = [0_i64, 10].map(|start| vec!["k".into(), start.into()]);
             memory.add(name, SourceKind::Stream, &[("K", Type::String), ("WINDOWSTART", Type::BigInt)], rows);
@@ -57,7 +57,7 @@ fn the_keys_of_windowed_sources_match_in_the_same_window() {
 }
 
 #[test]
-fn lambdas_and_table_functions_have_the_logic_of_null() {
+fn lambdas_and_table_functions_use_three_valued_logic() {
     check(&[
         ("SELECT FILTER(ARRAY[1, NULL, 3], x => NOT (x > 2)), TRANSFORM(ARRAY[km, NULL], x => x + 1) FROM trips LIMIT 1", "[1] [11,-]"),
         ("SELECT REDUCE(ARRAY[1.5, 2.0], 0, (sum, x) => sum + x)", "3.5"),

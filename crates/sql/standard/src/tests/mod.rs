@@ -4,7 +4,7 @@ mod answers;
 mod grouping_sets;
 mod ksql_clauses;
 mod reading;
-mod refusals;
+mod rejections;
 
 use ottla_sql_functions::{Settings, timestamp_text};
 use ottla_sql_language::ast::SourceKind;
@@ -14,7 +14,7 @@ use ottla_sql_language::{NoTypes, PSEUDO_COLUMNS, Row, Value};
 use crate::{Entry, Host, Limits, Planned, Role, Scan, Table, TableColumn, Type, plan};
 
 #[derive(Default)]
-struct Memory {
+struct MockHost {
     tables: Vec<Table>,
     records: Vec<Vec<(Entry, Row)>>,
     scans: Vec<Scan>,
@@ -24,7 +24,7 @@ struct Memory {
     reports: Vec<String>,
 }
 
-impl Host for Memory {
+impl Host for MockHost {
     fn begin(&mut self, scan: &Scan) -> anyhow::Result<()> {
         self.scans.push(scan.clone());
         self.position = 0;
@@ -50,7 +50,7 @@ impl Host for Memory {
     }
 }
 
-impl Memory {
+impl MockHost {
     /// Each record is a second later than the one before. In a table the first column is the key, and a
     /// record that has nothing else is a tombstone.
     fn add(&mut self, name: &str, kind: SourceKind, columns: &[(&str, Type)], rows: impl IntoIterator<Item = Row>) {
@@ -98,8 +98,8 @@ fn texts(values: &[Value], separator: &str) -> String {
     values.iter().map(text).collect::<Vec<_>>().join(separator)
 }
 
-fn sample() -> Memory {
-    let mut memory = Memory::default();
+fn sample() -> MockHost {
+    let mut memory = MockHost::default();
     let trips = [
         (Some("Oslo"), Some(10), 10),
         (Some("Rome"), None, 40),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_sql_language::Value;
 use ottla_sql_language::ast::SourceKind;
 
-use super::{Memory, sample};
+use super::{MockHost, sample};
 use crate::{Limits, Scan, Type};
 
 fn scan_of(query: &str) -> Scan {
@@ -39,7 +39,7 @@ fn conditions_bound_the_scan_unless_that_would_change_the_rows() {
 }
 
 #[test]
-fn a_limit_ends_the_reading() {
+fn limit_stops_the_scan() {
     for query in ["SELECT km FROM trips WHERE km > 10 LIMIT 2", "SELECT MAX(km) FROM (SELECT km FROM trips LIMIT 2 OFFSET 1)"] {
         let mut memory = sample();
         memory.answer_within(query, 1 << 30).unwrap();
@@ -47,8 +47,8 @@ fn a_limit_ends_the_reading() {
     }
 }
 
-fn numbers() -> Memory {
-    let mut memory = Memory::default();
+fn numbers() -> MockHost {
+    let mut memory = MockHost::default();
     let rows = (0..5_000_i64)
         .map(|n| vec![Value::BigInt(n * 7_919 % 1_009), if n % 11 == 0 { Value::Null } else { format!("t{}", n % 97).into() }]);
     memory.add("NUMBERS", SourceKind::Stream, &[("N", Type::BigInt), ("T", Type::String)], rows);
@@ -56,7 +56,7 @@ fn numbers() -> Memory {
 }
 
 #[test]
-fn the_shortcuts_give_the_rows_that_sqlite_gives() {
+fn fast_paths_agree_with_sqlite() {
     for query in [
         "SELECT n, COUNT(DISTINCT t), AVG(ROWOFFSET), COLLECT_LIST(t) FROM numbers GROUP BY n",
         "SELECT ROWOFFSET FROM numbers ORDER BY t DESC, n LIMIT 7 OFFSET 450",
@@ -77,7 +77,7 @@ fn divisions_by_zero(query: &str) -> usize {
 }
 
 #[test]
-fn a_subquery_runs_once_for_equal_values_from_outside() {
+fn correlated_subquery_is_memoized() {
     assert_eq!(divisions_by_zero("SELECT (SELECT LENGTH(t.city) / 0) FROM trips t WHERE city = 'Oslo'"), 1);
     let random = "SELECT COUNT(DISTINCT (SELECT RANDOM() + LENGTH(t.city))) FROM trips t WHERE city = 'Oslo'";
     assert_eq!(sample().answer_within(random, 1 << 30).unwrap(), "3");
@@ -90,7 +90,7 @@ fn both_ends_of_a_range_are_looked_up_in_one_column() {
 }
 
 #[test]
-fn a_recursion_says_what_its_step_can_do() {
+fn unsupported_recursive_step_has_a_helpful_error() {
     let query = "WITH RECURSIVE r (i) AS (SELECT 1 UNION ALL SELECT DISTINCT i + 1 FROM r WHERE i < 3) SELECT * FROM r";
     let error = sample().answer_within(query, 1 << 30).unwrap_err().to_string();
     assert!(error.starts_with("The step of a recursion can only"), "{error}");

@@ -7,10 +7,10 @@ use ottla_client::ProducerRecord;
 
 use crate::record::{Destination, Output, Outputs};
 use crate::runtime::status::TaskId;
-use crate::runtime::topic_rules::Flaw;
+use crate::runtime::topic_rules::Violation;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum SendState {
     /// Not yet sent, or to be sent again.
     Unsent,
     Sent,
@@ -26,7 +26,7 @@ pub(super) struct Entry {
     /// The index of its topic among the writer's.
     pub(super) target: usize,
     pub(super) partition: i32,
-    pub(super) fate: Fate,
+    pub(super) state: SendState,
     /// Cleared if a dead-letter record must drop its timestamp or value to be accepted.
     pub(super) has_own_time: bool,
     pub(super) has_own_value: bool,
@@ -45,11 +45,11 @@ impl Entry {
     }
 
     /// Drops the part of a dead letter that has this flaw. Returns false if that cannot help.
-    pub(super) fn drop_flawed_part(&mut self, flaw: Flaw) -> bool {
+    pub(super) fn drop_flawed_part(&mut self, flaw: Violation) -> bool {
         match flaw {
-            Flaw::Time => std::mem::take(&mut self.has_own_time),
-            Flaw::Size | Flaw::Content => std::mem::take(&mut self.has_own_value),
-            Flaw::Key => false,
+            Violation::Time => std::mem::take(&mut self.has_own_time),
+            Violation::Size | Violation::Content => std::mem::take(&mut self.has_own_value),
+            Violation::Key => false,
         }
     }
 }
@@ -62,7 +62,7 @@ pub(super) struct Journal {
     pub(super) entries: Vec<Entry>,
     pub(super) size_bytes: usize,
     /// Reusable buffers, which avoid page faults after each commit.
-    pub(super) spares: Vec<Outputs>,
+    pub(super) buffer_pool: Vec<Outputs>,
 }
 
 impl Journal {
@@ -74,22 +74,22 @@ impl Journal {
 
     /// The buffers stay only if more outputs `are_coming`, so that an idle writer holds none.
     pub(super) fn clear(&mut self, are_coming: bool) {
-        self.spares.clear();
+        self.buffer_pool.clear();
         let parts = self.parts.drain(..).map(|(_, outputs)| outputs);
-        self.spares.extend(parts.filter(|outputs| are_coming && !outputs.is_oversized()));
-        self.spares.iter_mut().for_each(Outputs::clear);
+        self.buffer_pool.extend(parts.filter(|outputs| are_coming && !outputs.is_oversized()));
+        self.buffer_pool.iter_mut().for_each(Outputs::clear);
         self.entries.clear();
         self.size_bytes = 0;
     }
 
     /// Returns whether a record was sent that is not for a changelog.
     pub(super) fn has_sent_results(&self) -> bool {
-        self.entries.iter().any(|entry| entry.fate == Fate::Sent && !matches!(self.output(entry).1.destination, Destination::Changelog(_)))
+        self.entries.iter().any(|entry| entry.state == SendState::Sent && !matches!(self.output(entry).1.destination, Destination::Changelog(_)))
     }
 
     /// Notes that an abort has undone all records.
     pub(super) fn unsend_all(&mut self) {
-        self.entries.iter_mut().filter(|entry| entry.fate == Fate::Sent).for_each(|entry| entry.fate = Fate::Unsent);
+        self.entries.iter_mut().filter(|entry| entry.state == SendState::Sent).for_each(|entry| entry.state = SendState::Unsent);
     }
 
     /// Resends the records that overtook an unsent one with the same key, to keep per-key order.
@@ -98,17 +98,17 @@ impl Journal {
         for entry in &mut self.entries[range] {
             let Some(key) = self.parts[entry.place.0].1.get(entry.place.1).key else { continue };
             let row = (entry.target, entry.partition, key);
-            match entry.fate {
-                Fate::Unsent => drop(unsent.insert(row)),
-                Fate::Sent if unsent.contains(&row) => entry.fate = Fate::Unsent,
-                Fate::Sent | Fate::Skipped => {}
+            match entry.state {
+                SendState::Unsent => drop(unsent.insert(row)),
+                SendState::Sent if unsent.contains(&row) => entry.state = SendState::Unsent,
+                SendState::Sent | SendState::Skipped => {}
             }
         }
     }
 
     /// Returns the next range from `from` on whose unsent records have about this size together.
     pub(super) fn next_unsent(&self, from: usize, size_bytes: usize) -> Option<Range<usize>> {
-        let mut unsent = (from..self.entries.len()).filter(|at| self.entries[*at].fate == Fate::Unsent).peekable();
+        let mut unsent = (from..self.entries.len()).filter(|at| self.entries[*at].state == SendState::Unsent).peekable();
         let (start, mut taken_bytes) = (*unsent.peek()?, 0);
         let end = unsent.find(|at| {
             let is_full = taken_bytes >= size_bytes;
@@ -126,13 +126,13 @@ mod tests {
     use crate::record::{Placement, RecordContext};
 
     #[test]
-    fn only_the_later_records_of_an_unsent_key_go_again() {
-        let records = [("a", Fate::Sent), ("a", Fate::Unsent), ("b", Fate::Skipped), ("b", Fate::Sent), ("a", Fate::Sent)];
+    fn only_later_records_of_an_unsent_key_are_resent() {
+        let records = [("a", SendState::Sent), ("a", SendState::Unsent), ("b", SendState::Skipped), ("b", SendState::Sent), ("a", SendState::Sent)];
         let (mut journal, mut outputs) = (Journal::default(), Outputs::default());
-        for (at, (key, fate)) in records.into_iter().enumerate() {
+        for (at, (key, state)) in records.into_iter().enumerate() {
             let record = RecordContext::of_timer(0, 0);
             outputs.push((Destination::Sink(0), Placement::Exact(0)), Some(key.as_bytes()), None, 0, None, record.origin());
-            journal.entries.push(Entry { place: (0, at), target: 0, partition: 0, fate, has_own_time: true, has_own_value: true });
+            journal.entries.push(Entry { place: (0, at), target: 0, partition: 0, state, has_own_time: true, has_own_value: true });
         }
         journal.parts.push((TaskId::new(0, 0), outputs));
         journal.unsend_overtakers(0..5);

@@ -12,11 +12,11 @@ use std::ops::Range;
 use ottla_client::ClientError;
 use ottla_wire::internal::SharedSort;
 
-use super::journal::Fate;
+use super::journal::SendState;
 use super::{Attempt, Tasks, Writer};
 use crate::error::StreamsError;
 use crate::runtime::fault::failed;
-use crate::runtime::topic_rules::{Flaw, Refusal, follows_refusal};
+use crate::runtime::topic_rules::{Violation, Rejection, caused_by_rejection};
 
 /// The step size, about one batch, for probing records for further rejections.
 const STEP_BYTES: usize = 64 << 10;
@@ -26,7 +26,7 @@ impl Writer {
     pub(super) async fn recover(&mut self, tasks: &mut Tasks, mut attempt: Attempt) -> Result<(), StreamsError> {
         let all = 0..self.journal.entries.len();
         let mut is_first = true;
-        while self.judge(tasks, attempt, all.clone()).await? {
+        while self.await_results(tasks, attempt, all.clone()).await? {
             if self.transactional_id.is_none() {
                 return self.send_in_steps(tasks).await;
             }
@@ -48,7 +48,7 @@ impl Writer {
             from = step.start;
             self.abort().await?;
             let attempt = self.hand_over(tasks, step.clone()).await;
-            self.judge(tasks, attempt, step).await?;
+            self.await_results(tasks, attempt, step).await?;
         }
         Ok(())
     }
@@ -62,14 +62,14 @@ impl Writer {
     }
 
     /// Awaits the records in `range`. Returns whether any was rejected; other failures are errors.
-    async fn judge(&mut self, tasks: &mut Tasks, attempt: Attempt, range: Range<usize>) -> Result<bool, StreamsError> {
+    async fn await_results(&mut self, tasks: &mut Tasks, attempt: Attempt, range: Range<usize>) -> Result<bool, StreamsError> {
         let first = attempt.as_ref().err().map(|(_, error)| error.clone()).or_else(|| Some(self.failures().first()?.1.clone()));
-        if first.is_none_or(|error| follows_refusal(&error)) {
+        if first.is_none_or(|error| caused_by_rejection(&error)) {
             self.producer.flush().await;
         } else {
             return Err(self.explain(attempt).await);
         }
-        let mut refusals = Vec::from_iter(self.failures().iter().filter_map(|(at, error)| Some((*at, Refusal::of_broker(error)?))));
+        let mut refusals = Vec::from_iter(self.failures().iter().filter_map(|(at, error)| Some((*at, Rejection::of_broker(error)?))));
         if refusals.is_empty() {
             let is_delivered = attempt.is_ok() && self.failures().is_empty();
             return if is_delivered { Ok(false) } else { Err(self.explain(attempt).await) };
@@ -95,21 +95,21 @@ impl Writer {
     pub(super) fn note_failures(&mut self, test: impl Fn(&ClientError) -> bool) {
         let failures = std::mem::take(&mut *self.failures());
         for (at, _) in failures.into_iter().filter(|(_, error)| test(error)) {
-            self.journal.entries[at].fate = Fate::Unsent;
+            self.journal.entries[at].state = SendState::Unsent;
         }
         self.note_results();
     }
 
     /// Reloads topic configs. Fails if an internal topic rejected a timestamp that it now accepts,
     /// so that no handler skips that record.
-    async fn renew_rules(&mut self, refusals: &[(usize, Refusal)]) -> Result<(), StreamsError> {
+    async fn renew_rules(&mut self, refusals: &[(usize, Rejection)]) -> Result<(), StreamsError> {
         for (index, target) in self.topics.iter_mut().enumerate() {
             let flaws = Vec::from_iter(refusals.iter().filter(|(at, _)| self.journal.entries[*at].target == index).map(|(_, it)| it.flaw));
             if flaws.is_empty() {
                 continue;
             }
             let is_known = target.read_rules(&self.app).await;
-            if is_known && target.is_internal && flaws.contains(&Flaw::Time) && !target.rules.limits_time() {
+            if is_known && target.is_internal && flaws.contains(&Violation::Time) && !target.rules.limits_time() {
                 return Err(StreamsError::Unavailable(format!("{} has refused a timestamp before its limit was lifted", target.name)));
             }
         }

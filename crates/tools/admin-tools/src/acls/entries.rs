@@ -59,11 +59,11 @@ pub(super) fn entries(options: &Options) -> anyhow::Result<Entries> {
     let (producer, consumer) = (options.has("producer"), options.has("consumer"));
     if !producer && !consumer {
         let of_each = with_operations(options, &operations(options)?)?;
-        let entries = named(options)?.into_iter().map(|resource| (resource, of_each.clone())).collect_map();
+        let entries = required_resources(options)?.into_iter().map(|resource| (resource, of_each.clone())).collect_map();
         validate(options, &entries)?;
         return Ok(entries);
     }
-    let resources = named(options)?;
+    let resources = required_resources(options)?;
     let mut entries = Entries::new();
     use AclOperation::{Create, Describe, IdempotentWrite, Read, Write};
     let mut add = |resource_type, operations: &[AclOperation]| -> anyhow::Result<()> {
@@ -87,7 +87,7 @@ pub(super) fn entries(options: &Options) -> anyhow::Result<Entries> {
     Ok(entries)
 }
 
-fn named(options: &Options) -> Result<BTreeSet<ResourcePattern>, Usage> {
+fn required_resources(options: &Options) -> Result<BTreeSet<ResourcePattern>, Usage> {
     let resources = resources(options)?;
     if !resources.is_empty() {
         return Ok(resources);
@@ -115,7 +115,7 @@ fn operations(options: &Options) -> Result<Vec<AclOperation>, Failure> {
 /// Kafka's tool accepts operation names only without underscores, although it prints them with
 /// underscores.
 fn parse_operation(options: &Options, name: &str) -> Option<AclOperation> {
-    AclOperation::parse(name).filter(|_| !(options.is_worded_by_kafka() && name.contains('_')))
+    AclOperation::parse(name).filter(|_| !(options.uses_kafka_errors() && name.contains('_')))
 }
 
 fn with_operations(options: &Options, operations: &[AclOperation]) -> anyhow::Result<BTreeSet<AccessControlEntry>> {
@@ -143,7 +143,7 @@ pub(super) fn principals(options: &Options, flag: &str) -> Result<BTreeSet<Strin
         Some(_) => Ok(text.to_owned()),
         None => {
             let failure = Failure::new(format!("expected a string in format principalType:principalName but got {text}"));
-            Err(if text.is_empty() || options.is_worded_by_kafka() {
+            Err(if text.is_empty() || options.uses_kafka_errors() {
                 failure
             } else {
                 failure.advise(format!("did you mean User:{text}?"))
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_lead_on() {
+    fn errors_suggest_a_fix() {
         let mistake = |line: &str| described(line).unwrap_err();
         assert!(mistake("--topic t --allow-principal alice").ends_with("but got alice; did you mean User:alice?"));
         assert_eq!(mistake("--topic t --allow-principal User:a --operation Raed"), "unknown operation 'Raed'; did you mean Read?");

@@ -14,9 +14,9 @@ use ottla_cli::session::Session;
 use ottla_client::admin::{AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern};
 use ottla_client::internal::matches_networks;
 use ottla_security::acl::{Acl, Authorizer, Decision, Resource, WILDCARD, host_text};
-use ottla_security::internal::why_network_is_inert;
+use ottla_security::internal::why_cidr_never_matches;
 use ottla_security::principal::Principal;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::suggest;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
@@ -28,7 +28,7 @@ use super::entries;
 use super::options::in_pascal_case;
 
 /// One access to check: a principal's operation on a resource.
-pub(super) struct Question {
+pub(super) struct AccessQuery {
     principal: Principal,
     /// The client's address. With `*` only the ACLs for all hosts count.
     host: String,
@@ -37,7 +37,7 @@ pub(super) struct Question {
 }
 
 /// Returns a query for each combination of the principals, resources and operations.
-pub(super) fn questions(options: &Options) -> anyhow::Result<Vec<Question>> {
+pub(super) fn queries(options: &Options) -> anyhow::Result<Vec<AccessQuery>> {
     let host = match options.value("host")? {
         None => WILDCARD.to_owned(),
         Some(text) => host_text(text.parse().map_err(|_| Usage(format!("--host takes the client's IP address, not '{text}'")))?),
@@ -47,7 +47,7 @@ pub(super) fn questions(options: &Options) -> anyhow::Result<Vec<Question>> {
         for entry in entries {
             let Some(principal) = Principal::parse(&entry.principal) else { continue };
             let operations = if entry.operation == AclOperation::All { pattern.resource_type.operations() } else { &[entry.operation] };
-            let question = |&operation| Question { principal: principal.clone(), host: host.clone(), operation, pattern: pattern.clone() };
+            let question = |&operation| AccessQuery { principal: principal.clone(), host: host.clone(), operation, pattern: pattern.clone() };
             questions.extend(operations.iter().map(question));
         }
     }
@@ -57,7 +57,7 @@ pub(super) fn questions(options: &Options) -> anyhow::Result<Vec<Question>> {
     Ok(questions)
 }
 
-impl Question {
+impl AccessQuery {
     fn resource(&self) -> Resource<'_> {
         Resource { resource_type: self.pattern.resource_type, name: &self.pattern.name }
     }
@@ -77,10 +77,10 @@ impl Question {
     /// Returns why an ACL does not apply, if its author may have expected that it does.
     fn near_miss(&self, authorizer: &Authorizer, acl: &Acl) -> Option<String> {
         match self.fits(authorizer, acl) {
-            [false, true, true, true] if acl.resource_type == self.pattern.resource_type => other_name(acl, &self.pattern.name),
-            [true, false, true, true] => other_principal(&acl.principal, &self.principal.to_string()),
+            [false, true, true, true] if acl.resource_type == self.pattern.resource_type => name_mismatch(acl, &self.pattern.name),
+            [true, false, true, true] => principal_mismatch(&acl.principal, &self.principal.to_string()),
             [true, true, false, true] => Some(match acl.host.parse::<IpAddr>().map(host_text) {
-                Err(_) if acl.host.contains('/') => why_network_is_inert(&acl.host, authorizer.matches_networks())
+                Err(_) if acl.host.contains('/') => why_cidr_never_matches(&acl.host, authorizer.matches_networks())
                     .unwrap_or_else(|| format!("it applies only with a --host in {}", acl.host)),
                 Err(_) => "a host must be an IP address, a network or *, not a name".to_owned(),
                 Ok(address) if address != acl.host => format!("the address must be written {address}"),
@@ -92,7 +92,7 @@ impl Question {
     }
 }
 
-fn other_name(acl: &Acl, name: &str) -> Option<String> {
+fn name_mismatch(acl: &Acl, name: &str) -> Option<String> {
     let written = acl.resource_name.as_str();
     let stem = written.strip_suffix('*').map(|stem| if name.starts_with(stem) { stem } else { stem.trim_end_matches('.') });
     match stem {
@@ -103,7 +103,7 @@ fn other_name(acl: &Acl, name: &str) -> Option<String> {
     }
 }
 
-fn other_principal(written: &str, principal: &str) -> Option<String> {
+fn principal_mismatch(written: &str, principal: &str) -> Option<String> {
     if written.strip_suffix('*').is_some_and(|stem| principal.starts_with(stem)) {
         return Some("User:* is the only wildcard for principals".to_owned());
     }
@@ -115,8 +115,8 @@ fn is_similar(one: &str, other: &str) -> bool {
     one.eq_ignore_ascii_case(other) || suggest::closest(one, [other]).is_some()
 }
 
-struct Answer<'a> {
-    question: &'a Question,
+struct Explanation<'a> {
+    question: &'a AccessQuery,
     decision: Decision<'a>,
     resource_has_acls: bool,
     /// The ACLs that would change the decision except for one mismatch, each with that mismatch.
@@ -125,8 +125,8 @@ struct Answer<'a> {
     commands: Vec<String>,
 }
 
-impl<'a> Answer<'a> {
-    fn new(question: &'a Question, authorizer: &'a Authorizer, acls: &'a [Acl], program: &str) -> Answer<'a> {
+impl<'a> Explanation<'a> {
+    fn new(question: &'a AccessQuery, authorizer: &'a Authorizer, acls: &'a [Acl], program: &str) -> Explanation<'a> {
         let decision = authorizer.decide(&question.principal, &question.host, question.operation, question.resource());
         let opposing = acls.iter().filter(|acl| (acl.permission_type == Allow) != decision.is_allowed());
         let matching =
@@ -135,7 +135,7 @@ impl<'a> Answer<'a> {
         if matching(Allow).next().is_none() {
             commands.push(format!("{program} --add {}", arguments(&question.acl())));
         }
-        Answer {
+        Explanation {
             question,
             decision,
             resource_has_acls: acls.iter().any(|acl| acl.is_about(question.resource())),
@@ -145,7 +145,7 @@ impl<'a> Answer<'a> {
     }
 
     fn print(&self, out: &mut dyn Write, color: bool) -> io::Result<()> {
-        let Question { principal, host, operation, pattern: ResourcePattern { resource_type, name, .. } } = self.question;
+        let AccessQuery { principal, host, operation, pattern: ResourcePattern { resource_type, name, .. } } = self.question;
         let verdict = if self.decision.is_allowed() { paint("may", Tone::Good, color) } else { paint("may not", Tone::Bad, color) };
         let what = printable(&format!("{operation} {resource_type} {name}{}", from(host)));
         writeln!(out, "{} {verdict} {what}", printable(&principal.to_string()))?;
@@ -161,7 +161,7 @@ impl<'a> Answer<'a> {
     }
 
     fn json(&self) -> Value {
-        let Question { principal, host, operation, pattern } = self.question;
+        let AccessQuery { principal, host, operation, pattern } = self.question;
         let decided_by = if let Decision::MatchingAcl(acl) = self.decision { acl_json(acl) } else { Value::Null };
         let near_misses: Vec<Value> =
             self.near_misses.iter().map(|(acl, reason)| json!({"acl": acl_json(acl), "reason": reason})).collect();
@@ -174,16 +174,16 @@ impl<'a> Answer<'a> {
     }
 }
 
-pub(super) async fn explain(session: &mut Session, options: &Options, admin: &Admin, questions: &[Question]) -> anyhow::Result<Exit> {
+pub(super) async fn explain(session: &mut Session, options: &Options, admin: &Admin, questions: &[AccessQuery]) -> anyhow::Result<Exit> {
     let bindings = session.with_progress("Listing ACLs", admin.describe_acls(&AclBindingFilter::ANY)).await?;
     let has_networks = matches_networks(admin, &bindings).await?;
     let (acls, authorizer) = authorizer_of(bindings, has_networks);
     let connection = options.occurrences(&["bootstrap-server", "bootstrap-controller", "command-config", "profile"]);
     let program =
         connection.iter().fold(session.program().to_owned(), |line, (flag, value)| format!("{line} --{flag} {}", shell_word(value)));
-    let answers: Vec<Answer<'_>> = questions.iter().map(|question| Answer::new(question, &authorizer, &acls, &program)).collect();
+    let answers: Vec<Explanation<'_>> = questions.iter().map(|question| Explanation::new(question, &authorizer, &acls, &program)).collect();
     if session.format() == Format::Json {
-        print_json(session, &answers.iter().map(Answer::json).collect::<Vec<_>>())?;
+        print_json(session, &answers.iter().map(Explanation::json).collect::<Vec<_>>())?;
         return Ok(Exit::SUCCESS);
     }
     let color = session.color();
@@ -214,7 +214,7 @@ pub fn answer(bindings: Vec<AclBinding>, has_networks: bool, asked: AclBinding, 
         text => host_text(text.parse().map_err(|_| Usage::new("the host is the client's IP address"))?),
     };
     let (acls, authorizer) = authorizer_of(bindings, has_networks);
-    Ok(Answer::new(&Question { principal, host, operation, pattern }, &authorizer, &acls, program).json())
+    Ok(Explanation::new(&AccessQuery { principal, host, operation, pattern }, &authorizer, &acls, program).json())
 }
 
 pub fn acl_of(AclBinding { pattern, entry }: AclBinding) -> Acl {

@@ -14,13 +14,13 @@ use std::io::{self, Write};
 use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
-use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, print_json, printable, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, print_json, printable, text};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::ClientError;
 use ottla_client::admin::{AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern};
 use ottla_client::internal::matches_networks;
-use ottla_security::internal::why_network_is_inert;
+use ottla_security::internal::why_cidr_never_matches;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::{AclPermissionType, PatternType};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -35,13 +35,13 @@ pub const TOOL: Tool = Tool { name: "kafka-acls", parser: Parser::Jopt, command:
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = options::check(session, options)?;
-    match work(session, options, action) {
+    match execute(session, options, action) {
         Err(error) if session.compat() && !is_broken_pipe(&error) && !is_usage_for_kafka(&error) => {
             // Kafka's tool prints a stack trace after this line.
             writeln!(session.out, "Error while executing ACL command: {}", one_line(&error))?;
             Ok(Exit::FAILURE)
         }
-        Err(error) => Err(explained(error)),
+        Err(error) => Err(with_advice(error)),
         done => done,
     }
 }
@@ -54,7 +54,7 @@ fn is_usage_for_kafka(error: &anyhow::Error) -> bool {
 }
 
 /// Adds an explanation to an error that is about the brokers' setup and not about this call.
-fn explained(error: anyhow::Error) -> anyhow::Error {
+fn with_advice(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Api(api)) if api.code == ErrorCode::SecurityDisabled => {
             Failure::new(api.message()).with_code(api.code).advise("without one, all clients have full access").into()
@@ -63,7 +63,7 @@ fn explained(error: anyhow::Error) -> anyhow::Error {
     }
 }
 
-fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Result<Exit> {
+fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::Result<Exit> {
     let dry_run = options.has("dry-run");
     match action {
         Action::List => {
@@ -74,7 +74,7 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
             })
         }
         Action::Explain => {
-            let questions = explain::questions(options)?;
+            let questions = explain::queries(options)?;
             connect::with_admin(session, options, "describeAcls", async |session, admin| {
                 explain::explain(session, options, admin, &questions).await
             })
@@ -90,7 +90,7 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
                 let text = "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
                 return Err(Usage::new(text).into());
             }
-            warn_of_types(session, &entries);
+            warn_principal_case(session, &entries);
             connect::with_admin(session, options, "describeAcls", async |session, admin| {
                 if !session.compat() {
                     check_networks(session, options, admin, &entries).await?;
@@ -112,7 +112,7 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
 }
 
 /// Warns about principals such as `user:alice`, which brokers accept although they match no user.
-fn warn_of_types(session: &mut Session, entries: &Entries) {
+fn warn_principal_case(session: &mut Session, entries: &Entries) {
     let principals: BTreeSet<&str> = entries.values().flatten().map(|entry| entry.principal.as_str()).collect_set();
     for principal in principals.into_iter().filter(|_| !session.compat()).collect::<Vec<_>>() {
         if let Some((kind, name)) = principal.split_once(':')
@@ -133,7 +133,7 @@ async fn check_networks(session: &mut Session, options: &Options, admin: &Admin,
         acls.extend(entries.iter().map(|entry| AclBinding { pattern: pattern.clone(), entry: entry.clone() }));
     }
     let has_networks = matches_networks(admin, &acls).await?;
-    for reason in acls.iter().filter_map(|acl| why_network_is_inert(&acl.entry.host, has_networks)).collect_set() {
+    for reason in acls.iter().filter_map(|acl| why_cidr_never_matches(&acl.entry.host, has_networks)).collect_set() {
         if refuses {
             return Err(Usage(reason).into());
         }
@@ -201,9 +201,9 @@ fn entry_json(resource: &ResourcePattern, entry: &AccessControlEntry, more: &[(&
 fn table(entries: &Entries) -> Table {
     let mut table = Table::new([
         text("RESOURCE"),
-        text("NAME").cut(Cut::Middle),
+        text("NAME").cut(Elide::Middle),
         text("PATTERN").optional(),
-        text("PRINCIPAL").cut(Cut::Middle),
+        text("PRINCIPAL").cut(Elide::Middle),
         text("HOST"),
         text("OPERATION"),
         text("PERMISSION"),

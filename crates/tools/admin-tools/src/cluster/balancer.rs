@@ -7,45 +7,45 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanDuration};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
-use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, printable, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::moves::balancer_status::balancer_status;
-use crate::moves::start::{PATIENCE, PAUSE};
+use crate::moves::start::{PROPAGATION_TIMEOUT, PAUSE};
 
 const PAUSED: &str = "balancer.paused";
 
 /// The maximum number of planned and finished moves in the table. JSON has more.
-const SHOWN: usize = 10;
+const MAX_SHOWN: usize = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verb {
+pub(super) enum Action {
     Status,
     Pause,
     Resume,
 }
 
-impl Verb {
-    pub(super) fn read(options: &Options) -> Result<Verb, Usage> {
+impl Action {
+    pub(super) fn read(options: &Options) -> Result<Action, Usage> {
         match options.stray().get(1).map(String::as_str) {
-            None | Some("status") => Ok(Verb::Status),
-            Some("pause") => Ok(Verb::Pause),
-            Some("resume") => Ok(Verb::Resume),
+            None | Some("status") => Ok(Action::Status),
+            Some("pause") => Ok(Action::Pause),
+            Some("resume") => Ok(Action::Resume),
             Some(other) => Err(Usage(format!("invalid choice: '{other}'; balancer takes status, pause or resume"))),
         }
     }
 }
 
-pub(super) async fn run(session: &mut Session, admin: &Admin, verb: Verb) -> anyhow::Result<Exit> {
-    let status = if verb == Verb::Status { balancer_status(admin).await? } else { set_paused(session, admin, verb == Verb::Pause).await? };
+pub(super) async fn run(session: &mut Session, admin: &Admin, verb: Action) -> anyhow::Result<Exit> {
+    let status = if verb == Action::Status { balancer_status(admin).await? } else { set_paused(session, admin, verb == Action::Pause).await? };
     if session.format() == Format::Json {
         print_json(session, &status)?;
     } else {
         writeln!(session.out, "{}", sentence(&status))?;
-        if verb == Verb::Status {
+        if verb == Action::Status {
             print_details(session, &status)?;
         }
     }
@@ -57,7 +57,7 @@ async fn set_paused(session: &mut Session, admin: &Admin, is_paused: bool) -> an
     let change = AlterConfigOp { name: PAUSED.to_owned(), type_: AlterConfigOpType::Set, value: Some(is_paused.to_string()) };
     let changes = BTreeMap::from([(ConfigResource::new(ConfigResourceType::Broker, String::new()), vec![change])]);
     admin.incremental_alter_configs(&changes, false).await.into_values().collect::<Result<Vec<_>, _>>()?;
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         let status = balancer_status(admin).await?;
         match status["paused"].as_bool() {
@@ -91,12 +91,12 @@ fn sentence(it: &Value) -> String {
 
 fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
     let (ended, planned) = (items(status, "ended"), items(status, "planned"));
-    let moves = [&ended[ended.len().saturating_sub(SHOWN)..], items(status, "moving"), &planned[..planned.len().min(SHOWN)]];
+    let moves = [&ended[ended.len().saturating_sub(MAX_SHOWN)..], items(status, "moving"), &planned[..planned.len().min(MAX_SHOWN)]];
     if moves.iter().any(|it| !it.is_empty()) {
         writeln!(session.out)?;
         moves_table(moves.into_iter().flatten()).print(session)?;
     }
-    let more = status["plannedMoves"].as_u64().unwrap_or(0).saturating_sub(SHOWN as u64);
+    let more = status["plannedMoves"].as_u64().unwrap_or(0).saturating_sub(MAX_SHOWN as u64);
     if more > 0 {
         writeln!(session.out, "and {more} more that are planned")?;
     }
@@ -114,10 +114,10 @@ fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
 
 fn moves_table<'a>(moves: impl Iterator<Item = &'a Value>) -> Table {
     let mut table = Table::new([
-        text("TOPIC").cut(Cut::Middle),
+        text("TOPIC").cut(Elide::Middle),
         number("PARTITION").or("PART"),
         text("REPLICAS"),
-        text("NEW-REPLICAS").cut(Cut::Middle),
+        text("NEW-REPLICAS").cut(Elide::Middle),
         text("STATE"),
         number("COPIED"),
         number("TO-COPY"),

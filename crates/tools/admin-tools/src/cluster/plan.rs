@@ -16,7 +16,7 @@ use super::throttles::{self, Throttles};
 use crate::moves::Assignment;
 use crate::moves::disks::Disks;
 use crate::moves::guard::{self, Placement};
-use crate::moves::spread::{State, Wish, spread};
+use crate::moves::spread::{State, PlacementGoal, spread};
 use crate::moves::stalls;
 use crate::moves::summary::Summary;
 
@@ -47,7 +47,7 @@ pub(super) struct Plan {
     pub(super) throttles: Throttles,
 }
 
-type UnderWay = BTreeMap<TopicPartition, PartitionReassignment>;
+type OngoingMoves = BTreeMap<TopicPartition, PartitionReassignment>;
 
 pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Plan> {
     let registered = Registered::of(admin).await?;
@@ -67,7 +67,7 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request
     // Only a responding broker reveals the topics that the user may not describe.
     let silent = request.ids.iter().copied().find(|id| request.goal != Goal::Add && !disks.held.contains_key(id));
     if let Some(id) = silent {
-        check_login(admin, id).await?;
+        check_permissions(admin, id).await?;
     }
     let cordons = cordons(session, admin, request, &mut disks).await?;
     let mut summary = moves(request, &disks, &under_way, &placements)?;
@@ -83,7 +83,7 @@ fn check(
     request: &Request,
     registered: &Registered,
     disks: &Disks,
-    under_way: &UnderWay,
+    under_way: &OngoingMoves,
     placements: &[Placement],
     topics: &BTreeSet<&str>,
 ) -> Result<(), Failure> {
@@ -116,7 +116,7 @@ fn check_exists(id: i32, registered: &Registered, placements: &[Placement]) -> R
 }
 
 /// Returns an error if the broker may hold replicas that the user cannot see.
-async fn check_login(admin: &Admin, id: i32) -> Result<(), Failure> {
+async fn check_permissions(admin: &Admin, id: i32) -> Result<(), Failure> {
     if !guard::may_lack_topics(admin).await {
         return Ok(());
     }
@@ -157,7 +157,7 @@ async fn cordons(session: &mut Session, admin: &Admin, request: &Request, disks:
     Ok(cordons)
 }
 
-fn moves(request: &Request, disks: &Disks, under_way: &UnderWay, placements: &[Placement]) -> Result<Summary, Failure> {
+fn moves(request: &Request, disks: &Disks, under_way: &OngoingMoves, placements: &[Placement]) -> Result<Summary, Failure> {
     let is_adding = request.goal == Goal::Add;
     let mut brokers = disks.chosen(&|id| is_adding || !request.ids.contains(&id), request.ignores_racks)?;
     for (id, broker) in &mut brokers {
@@ -184,7 +184,7 @@ fn moves(request: &Request, disks: &Disks, under_way: &UnderWay, placements: &[P
         planned.insert(placement.partition.clone(), to);
         current.insert(placement.partition.clone(), from);
     }
-    let mut proposed = spread(&chosen, &others, &disks.sizes, &brokers, Wish { replication_factor: None, is_even: is_adding })?;
+    let mut proposed = spread(&chosen, &others, &disks.sizes, &brokers, PlacementGoal { replication_factor: None, is_even: is_adding })?;
     proposed.append(&mut others);
     // Without this, a reverted move would look like no change.
     for (partition, it) in under_way {

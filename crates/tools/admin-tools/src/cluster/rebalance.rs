@@ -1,7 +1,7 @@
 //! `rebalance` replaces lost replicas, frees space on full volumes, and balances racks, leaders and
 //! load. It uses only Kafka's requests, so it works on any cluster.
 //!
-//! The `balance` crate plans the moves. [`survey`] collects the cluster state for it, [`rounds`]
+//! The `balance` crate plans the moves. [`collector`] collects the cluster state for it, [`rounds`]
 //! executes its actions, and [`show`] prints its plans.
 //!
 //! Invariant: without `--continuous` it makes only the moves that it has shown. Invariant: the
@@ -9,7 +9,7 @@
 
 mod rounds;
 mod show;
-mod survey;
+mod collector;
 
 use std::io::Write;
 use std::time::Duration;
@@ -25,17 +25,17 @@ use ottla_client::admin::{Admin, ElectionType};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::internal::Collect;
 
-use super::resize::AGAIN;
+use super::resize::RESUME_HINT;
 use super::throttles::Throttles;
 use crate::counts::counted;
 use crate::moves::{self, guard};
-use rounds::Rounds;
-use survey::Survey;
+use rounds::BalancerLoop;
+use collector::StateCollector;
 
 const DEFAULT_THROTTLE: u64 = 50 << 20;
 
 /// The exit code if the plan completed, but a serious problem could not be repaired.
-const UNMENDED: Exit = Exit(3);
+const UNREPAIRED: Exit = Exit(3);
 
 pub(super) struct Request {
     throttle: u64,
@@ -87,19 +87,19 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request)
     if guard::may_lack_topics(admin).await {
         session.warn("no permission to describe all topics; hidden topics are not counted or repaired");
     }
-    let survey = Survey::new(request, session.wait_limit());
+    let survey = StateCollector::new(request, session.wait_limit());
     for (text, _) in request.excluded.iter().filter(|(_, pattern)| !topics.iter().any(|it| pattern.is_match(&it.name).unwrap_or(true))) {
         session.warn(format_args!("--exclude-topics: '{text}' matches no topic; it must match a whole name, as 'orders-.*' does"));
     }
     drop(topics);
     match request.timers {
-        None => once(session, admin, request, survey, throttles).await,
-        Some(timers) => continuously(session, admin, request, timers, survey, throttles).await,
+        None => run_once(session, admin, request, survey, throttles).await,
+        Some(timers) => run_continuously(session, admin, request, timers, survey, throttles).await,
     }
 }
 
-async fn once(session: &mut Session, admin: &Admin, request: &Request, mut survey: Survey, throttles: Throttles) -> anyhow::Result<Exit> {
-    let cluster = session.with_progress("Measuring sizes and traffic", survey.first_look(admin, &throttles)).await?;
+async fn run_once(session: &mut Session, admin: &Admin, request: &Request, mut survey: StateCollector, throttles: Throttles) -> anyhow::Result<Exit> {
+    let cluster = session.with_progress("Measuring sizes and traffic", survey.first_snapshot(admin, &throttles)).await?;
     // The throttle markers of an offline broker remain even after a completed run.
     let resumes = throttles.brokers().into_iter().any(|id| cluster.is_running(id));
     let (balancer, plan) = Balancer::once(survey.now(), &cluster, request.is_leaders_only, resumes);
@@ -110,7 +110,7 @@ async fn once(session: &mut Session, admin: &Admin, request: &Request, mut surve
         return Ok(Exit::SUCCESS);
     }
     show::announce(session, &plan, &cost)?;
-    let mut rounds = Rounds::new(survey, balancer, throttles, plan.moves.len());
+    let mut rounds = BalancerLoop::new(survey, balancer, throttles, plan.moves.len());
     if resumes || !plan.moves.is_empty() {
         let question = if plan.moves.is_empty() { "Remove the throttles of an earlier run?" } else { "Make these moves?" };
         if !session.confirm(question, true)? {
@@ -125,28 +125,28 @@ async fn once(session: &mut Session, admin: &Admin, request: &Request, mut surve
             return Ok(rounds.interrupted(session, exit));
         }
     }
-    let unmended = plan.hindrances.iter().filter(|it| it.trouble.is_serious()).count();
+    let unresolved = plan.problems.iter().filter(|it| it.trouble.is_serious()).count();
     if session.format() == Format::Json {
         let mut result = show::json(&plan, &cost, false);
         (result["done"], result["givenUp"]) = (rounds.done.into(), std::mem::take(&mut rounds.given_up).into());
         print_json(session, &result)?;
     } else if plan.moves.is_empty() {
-        writeln!(session.out, "{}", if plan.hindrances.is_empty() { "The cluster is balanced." } else { "Nothing was changed." })?;
+        writeln!(session.out, "{}", if plan.problems.is_empty() { "The cluster is balanced." } else { "Nothing was changed." })?;
     } else {
         writeln!(session.out, "Changed {} of {}.", rounds.done, counted(plan.moves.len(), "partition"))?;
     }
     if rounds.failed > 0 {
-        return Err(Failure::new(format!("{} of the plan did not end as planned", counted(rounds.failed, "move"))).advise(AGAIN).into());
+        return Err(Failure::new(format!("{} of the plan did not end as planned", counted(rounds.failed, "move"))).advise(RESUME_HINT).into());
     }
-    Ok(if unmended > 0 { UNMENDED } else { Exit::SUCCESS })
+    Ok(if unresolved > 0 { UNREPAIRED } else { Exit::SUCCESS })
 }
 
-async fn continuously(
+async fn run_continuously(
     session: &mut Session,
     admin: &Admin,
     request: &Request,
     timers: Timers,
-    mut survey: Survey,
+    mut survey: StateCollector,
     throttles: Throttles,
 ) -> anyhow::Result<Exit> {
     survey.look(admin, &throttles).await?;
@@ -160,10 +160,10 @@ async fn continuously(
     if !session.quiet() {
         session.warn("watching the cluster until you stop this command");
     }
-    let mut rounds = Rounds::new(survey, Balancer::continuous(timers, request.is_leaders_only), throttles, 0);
+    let mut rounds = BalancerLoop::new(survey, Balancer::continuous(timers, request.is_leaders_only), throttles, 0);
     let exit = tokio::select! {
         exit = signals.next() => exit,
-        error = Box::pin(rounds.for_ever(session, admin, timers)) => return Err(error),
+        error = Box::pin(rounds.run_forever(session, admin, timers)) => return Err(error),
     };
     Ok(rounds.interrupted(session, exit))
 }

@@ -25,16 +25,16 @@ use tokio::time::{Instant, sleep};
 use super::plan::{CORDONED, Goal, Plan, Request, plan};
 use super::throttles;
 use crate::counts::counted;
-use crate::moves::start::{PATIENCE, PAUSE, start};
+use crate::moves::start::{PROPAGATION_TIMEOUT, PAUSE, start};
 use crate::moves::summary::Move;
 use crate::moves::{guard, ids};
 use crate::reassign_partitions;
 
 /// The maximum number of concurrent partition moves. It limits the extra disk space needed, and
 /// keeps the lists of throttled replicas below the size limit of a config value.
-const PARTITIONS_AT_ONCE: usize = 500;
+const MAX_CONCURRENT_MOVES: usize = 500;
 
-pub(super) const AGAIN: &str = "run this command again to resume";
+pub(super) const RESUME_HINT: &str = "run this command again to resume";
 
 pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
     let mut plan = plan(session, admin, request).await?;
@@ -60,7 +60,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request)
             done = Box::pin(execute(session, admin, request, &mut plan)) => done.map(|()| None)?,
         };
         if let Some(exit) = interrupted {
-            session.warn(format_args!("interrupted; moves that have started continue and stay throttled; {AGAIN}"));
+            session.warn(format_args!("interrupted; moves that have started continue and stay throttled; {RESUME_HINT}"));
             return Ok(exit);
         }
     }
@@ -129,8 +129,8 @@ async fn warn_of_voters(session: &mut Session, admin: &Admin, brokers: &[i32]) {
 async fn execute(session: &mut Session, admin: &Admin, request: &Request, plan: &mut Plan) -> anyhow::Result<()> {
     cordon(session, admin, request.goal, &plan.cordons).await?;
     let leaving: &[i32] = if request.goal == Goal::Decommission { &request.ids } else { &[] };
-    let parts = plan.summary.moves.len().div_ceil(PARTITIONS_AT_ONCE);
-    for (at, moves) in plan.summary.moves.chunks(PARTITIONS_AT_ONCE).enumerate() {
+    let parts = plan.summary.moves.len().div_ceil(MAX_CONCURRENT_MOVES);
+    for (at, moves) in plan.summary.moves.chunks(MAX_CONCURRENT_MOVES).enumerate() {
         if parts > 1 && !session.quiet() {
             session.warn(format_args!("part {} of {parts}", at + 1));
         }
@@ -176,7 +176,7 @@ async fn cordon(session: &mut Session, admin: &Admin, goal: Goal, brokers: &[i32
 async fn finish(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow::Result<()> {
     let topics: BTreeSet<String> = moves.iter().map(|it| it.partition.topic.clone()).collect_set();
     let topics: Vec<String> = topics.into_iter().collect();
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         let described = admin.describe_topics(&topics).await;
         // A topic that was deleted meanwhile needs nothing.
@@ -188,7 +188,7 @@ async fn finish(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow:
         match astray {
             None => break,
             Some(text) if Instant::now() >= end => {
-                return Err(Failure::new(format!("{text}, so its move was cancelled or changed")).advise(AGAIN).into());
+                return Err(Failure::new(format!("{text}, so its move was cancelled or changed")).advise(RESUME_HINT).into());
             }
             Some(_) => sleep(PAUSE).await,
         }
@@ -205,12 +205,12 @@ async fn finish(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow:
 
 /// Returns an error if the brokers have received replicas since the plan was made.
 async fn check_empty(admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         let placements = guard::placements(admin).await?;
         match brokers.iter().try_for_each(|id| guard::check_empty(&placements, *id)) {
             Ok(()) => return Ok(()),
-            Err(failure) if Instant::now() >= end => return Err(failure.advise(AGAIN).into()),
+            Err(failure) if Instant::now() >= end => return Err(failure.advise(RESUME_HINT).into()),
             // The responding broker's metadata may not include the last move yet.
             Err(_) => sleep(PAUSE).await,
         }
@@ -234,7 +234,7 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
     }
     check_empty(admin, brokers).await?;
     for id in brokers {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + PROPAGATION_TIMEOUT;
         let mut outcome = admin.unregister_broker(*id).await;
         // The stopping node may still be the active controller, and refuse to unregister itself.
         while outcome.as_ref().is_err_and(|error| error.is(ErrorCode::InvalidRequest)) && Instant::now() < end {

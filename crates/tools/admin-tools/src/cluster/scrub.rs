@@ -14,9 +14,9 @@ use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirs
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Extra polls after a failed repair, because its source replica may be under repair too.
-const PAUSES_FOR_A_FAILED_REPAIR: u32 = 25;
+const POLLS_AFTER_FAILED_REPAIR: u32 = 25;
 
 /// Scrubs the brokers `ids`, or all live brokers.
 pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> anyhow::Result<Exit> {
@@ -32,7 +32,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
         match DamageReport::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) {
             Some(report) => drop(before.insert(id, report)),
             None if report_of(admin, id).await?.is_some() => {
-                return Err(refused(id).into());
+                return Err(rejected(id).into());
             }
             None => session.warn(format_args!("broker {id} is not scrubbed: it is Apache Kafka, or an earlier ottla")),
         }
@@ -50,7 +50,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
     Ok(if outcomes.iter().all(|(_, outcome)| outcome.damaged.is_empty()) { Exit::SUCCESS } else { Exit::FAILURE })
 }
 
-fn refused(id: i32) -> Failure {
+fn rejected(id: i32) -> Failure {
     Failure::new(format!("broker {id} rejected the scrub")).advise("grant this user Alter on the cluster")
 }
 
@@ -59,7 +59,7 @@ async fn report_of(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageReport
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields: report::request() };
     let response = admin.cluster().send_to(id, &request).await?;
     if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-        return Err(refused(id).into());
+        return Err(rejected(id).into());
     }
     Ok(DamageReport::from_fields(&response.unknown_tagged_fields))
 }
@@ -67,7 +67,7 @@ async fn report_of(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageReport
 /// Waits for the scrub that was requested after the report `before`. The counts in the result are those
 /// since then.
 async fn outcome(admin: &Admin, id: i32, before: &DamageReport) -> anyhow::Result<DamageReport> {
-    let mut pauses_left = PAUSES_FOR_A_FAILED_REPAIR;
+    let mut pauses_left = POLLS_AFTER_FAILED_REPAIR;
     loop {
         let now = report_of(admin, id).await?.filter(|now| now.scrubs_requested > before.scrubs_requested);
         let now = now.ok_or_else(|| Failure::new(format!("broker {id} has restarted during its scrub")).advise("run this again"))?;
@@ -83,7 +83,7 @@ async fn outcome(admin: &Admin, id: i32, before: &DamageReport) -> anyhow::Resul
             }
             pauses_left -= 1;
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_balance::marks::{self, DIRECTORY, FOLLOWER, LEADER, LISTS, OF_REBALANCING, OF_RESIZING, SIDES, Side, is_own, mark, numbers};
+use ottla_balance::marks::{self, DIRECTORY, FOLLOWER, LEADER, LISTS, REBALANCE_MARK, RESIZE_MARK, SIDES, Side, is_own, mark, numbers};
 use ottla_cli::brokers::{Registered, down};
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
@@ -21,14 +21,14 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::Instant;
 
-use crate::moves::start::PATIENCE;
+use crate::moves::start::PROPAGATION_TIMEOUT;
 use crate::moves::summary::Move;
 
 /// The topics whose throttle could not be set. `rebalance` continues with the others.
-pub(super) type Refusals = BTreeMap<String, ClientError>;
+pub(super) type TopicErrors = BTreeMap<String, ClientError>;
 
 /// The throttled replicas, by topic and config.
-type Lists = BTreeMap<(String, &'static str), BTreeSet<String>>;
+type ReplicaLists = BTreeMap<(String, &'static str), BTreeSet<String>>;
 
 type Changes = BTreeMap<ConfigResource, Vec<AlterConfigOp>>;
 
@@ -53,10 +53,10 @@ async fn alter(admin: &Admin, changes: &Changes) -> Result<(), ClientError> {
 }
 
 /// Returns the non-empty throttled-replica lists of the topics whose configs the user may read.
-async fn lists(admin: &Admin, topics: BTreeSet<&str>) -> Result<Lists, ClientError> {
+async fn lists(admin: &Admin, topics: BTreeSet<&str>) -> Result<ReplicaLists, ClientError> {
     let topics: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
     let names = LISTS.map(str::to_owned);
-    let mut lists = Lists::new();
+    let mut lists = ReplicaLists::new();
     for (topic, configs) in admin.describe_configs(&topics, Some(names.as_slice()), false, false).await {
         let configs = match configs {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::TopicAuthorizationFailed) => continue,
@@ -78,7 +78,7 @@ pub(super) struct Throttles {
     owner: &'static str,
     /// The limit of each broker in bytes per second.
     rate: Option<u64>,
-    own: Lists,
+    own: ReplicaLists,
     /// The rates that this command did not set. They are left unchanged.
     foreign_rates: BTreeSet<(i32, Side)>,
     /// The values this command wrote to each rate. Brokers briefly keep returning an old value.
@@ -89,11 +89,11 @@ pub(super) struct Throttles {
     /// The rates that have this run's value.
     written: BTreeSet<(i32, Side)>,
     /// The offline brokers with a leftover rate that the user was already warned about.
-    told_down: BTreeSet<i32>,
+    warned_offline: BTreeSet<i32>,
 }
 
 impl Throttles {
-    fn of(owner: &'static str, mut lists: Lists, rate: Option<u64>) -> Throttles {
+    fn of(owner: &'static str, mut lists: ReplicaLists, rate: Option<u64>) -> Throttles {
         lists.values_mut().for_each(|entries| entries.retain(|entry| is_own(owner, entry)));
         lists.retain(|_, entries| !entries.is_empty());
         Throttles { owner, rate, own: lists, ..Throttles::default() }
@@ -114,7 +114,7 @@ impl Throttles {
                 return Err(failure.advise("delete that config, or omit --throttle and set the rates with kafka-configs").into());
             }
         }
-        let mut throttles = Throttles::of(OF_RESIZING, lists, rate);
+        let mut throttles = Throttles::of(RESIZE_MARK, lists, rate);
         if rate.is_some() && !moves.is_empty() {
             let running = Registered::of(admin).await?.running();
             throttles.read_rates(session, admin, running.into_iter().flat_map(|id| [(id, LEADER), (id, FOLLOWER)]).collect_set()).await?;
@@ -124,12 +124,12 @@ impl Throttles {
 
     /// Reads what an earlier `rebalance` has left on `topics`.
     pub(super) async fn of_rebalancing(admin: &Admin, topics: BTreeSet<&str>, rate: u64) -> Result<Throttles, ClientError> {
-        Ok(Throttles::of(OF_REBALANCING, lists(admin, topics).await?, Some(rate)))
+        Ok(Throttles::of(REBALANCE_MARK, lists(admin, topics).await?, Some(rate)))
     }
 
     /// Detects which of these rates were set externally, and warns once.
     async fn read_rates(&mut self, session: &mut Session, admin: &Admin, rates: BTreeSet<(i32, Side)>) -> Result<(), ClientError> {
-        for (key, _) in self.deleted_at.extract_if(.., |_, at| at.elapsed() > PATIENCE) {
+        for (key, _) in self.deleted_at.extract_if(.., |_, at| at.elapsed() > PROPAGATION_TIMEOUT) {
             self.own_values.remove(&key);
         }
         let (marked, names) = (self.own_rates(), SIDES.map(|side| side.rate.to_owned()));
@@ -144,7 +144,7 @@ impl Throttles {
             };
             let value = config.filter(|config| is_set(config.source)).map(|config| config.value.clone().unwrap_or_default());
             // The controller's balancer yields to any other rate, and sets its own again afterwards.
-            let Some(value) = value.filter(|value| mark(value) != marks::OF_CONTROLLER) else {
+            let Some(value) = value.filter(|value| mark(value) != marks::CONTROLLER_MARK) else {
                 self.foreign_rates.remove(&key);
                 self.written.remove(&key);
                 continue;
@@ -187,7 +187,7 @@ impl Throttles {
         admin: &Admin,
         moves: &[Move],
         shifts: &[TopicPartitionReplica],
-    ) -> Result<Refusals, ClientError> {
+    ) -> Result<TopicErrors, ClientError> {
         let (running, mut rates) = (Registered::of(admin).await?.running(), self.own_rates());
         rates.extend(throttled(moves, shifts).into_iter().map(|(_, id, side)| (id, side)));
         rates.retain(|(id, _)| running.contains(id));
@@ -197,11 +197,11 @@ impl Throttles {
 
     /// Throttles these moves and the `shifts` between log directories. An offline broker cannot be
     /// given a rate, and needs none.
-    pub(super) async fn set(&mut self, admin: &Admin, moves: &[Move], shifts: &[TopicPartitionReplica]) -> Result<Refusals, ClientError> {
-        let mut refusals = Refusals::new();
+    pub(super) async fn set(&mut self, admin: &Admin, moves: &[Move], shifts: &[TopicPartitionReplica]) -> Result<TopicErrors, ClientError> {
+        let mut refusals = TopicErrors::new();
         let Some(rate) = self.rate else { return Ok(refusals) };
         let running = Registered::of(admin).await?.running();
-        let mut new = Lists::new();
+        let mut new = ReplicaLists::new();
         for (partition, id, side) in throttled(moves, shifts).into_iter().filter(|(_, id, _)| running.contains(id)) {
             let mark = if self.foreign_rates.contains(&(id, side)) { "" } else { side.mark };
             new.entry((partition.topic.clone(), side.replicas))
@@ -217,7 +217,7 @@ impl Throttles {
         }
         for (topic, result) in admin.incremental_alter_configs(&topics, false).await {
             let Some(error) = result.err().filter(|error| !error.is(ErrorCode::UnknownTopicOrPartition)) else { continue };
-            if self.owner != OF_REBALANCING || !(error.is(ErrorCode::TopicAuthorizationFailed) || error.is(ErrorCode::PolicyViolation)) {
+            if self.owner != REBALANCE_MARK || !(error.is(ErrorCode::TopicAuthorizationFailed) || error.is(ErrorCode::PolicyViolation)) {
                 return Err(error);
             }
             self.own.retain(|(name, _), _| *name != topic.name);
@@ -238,7 +238,7 @@ impl Throttles {
     /// Removes the command's throttles. The marks of a broker that is down stay for the next run,
     /// unless it is `leaving` the cluster.
     pub(super) async fn clear(&mut self, session: &mut Session, admin: &Admin, leaving: &[i32]) -> Result<(), ClientError> {
-        self.clear_except(session, admin, leaving, Lists::new()).await
+        self.clear_except(session, admin, leaving, ReplicaLists::new()).await
     }
 
     /// Removes the throttles of all partitions but the `moving` ones. With `keeps_rates` it leaves each
@@ -259,7 +259,7 @@ impl Throttles {
         self.clear_except(session, admin, &[], kept).await
     }
 
-    async fn clear_except(&mut self, session: &mut Session, admin: &Admin, leaving: &[i32], mut kept: Lists) -> Result<(), ClientError> {
+    async fn clear_except(&mut self, session: &mut Session, admin: &Admin, leaving: &[i32], mut kept: ReplicaLists) -> Result<(), ClientError> {
         kept.retain(|_, entries| !entries.is_empty());
         if kept == self.own {
             return Ok(());
@@ -269,7 +269,7 @@ impl Throttles {
         for ((_, list), entries) in &kept {
             entries.iter().filter_map(|entry| rate_of(list, entry)).for_each(|rate| _ = rates.remove(&rate));
         }
-        self.told_down.retain(|id| registered.is_down(*id));
+        self.warned_offline.retain(|id| registered.is_down(*id));
         let mut waiting: BTreeSet<(i32, Side)> = rates.iter().copied().filter(|(id, _)| registered.is_down(*id)).collect_set();
         rates.retain(|(id, _)| running.contains(id));
         self.read_rates(session, admin, rates.clone()).await?;
@@ -280,7 +280,7 @@ impl Throttles {
         self.written.retain(|rate| !rates.contains(rate));
         alter(admin, &brokers).await?;
         self.deleted_at.extend(rates.iter().map(|rate| (*rate, Instant::now())));
-        for id in waiting.iter().map(|(id, _)| *id).filter(|id| self.told_down.insert(*id)) {
+        for id in waiting.iter().map(|(id, _)| *id).filter(|id| self.warned_offline.insert(*id)) {
             // A broker's configs can only be changed while it is running.
             session.warn(down(id).advise(if leaving.contains(&id) {
                 "its throttle rate remains but has no effect; if you reuse its id, delete the rate with kafka-configs"
@@ -327,10 +327,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_leading_zeros_say_whose_an_entry_and_a_rate_are() {
+    fn leading_zeros_identify_the_throttle_owner() {
         let entries = ["0:1", "10:0", "*", ":", "é:1", "00:1", "07:00", "000:1", "007:1"];
         let of = |owner| entries.into_iter().filter(|entry| is_own(owner, entry)).collect::<Vec<_>>();
-        assert_eq!([of(OF_RESIZING), of(OF_REBALANCING)], [["00:1", "07:00"], ["000:1", "007:1"]]);
+        assert_eq!([of(RESIZE_MARK), of(REBALANCE_MARK)], [["00:1", "07:00"], ["000:1", "007:1"]]);
         assert_eq!(
             ["00:0", "00:10", "00:00", "07:03", "007:003"].map(|entry| rate_of(FOLLOWER.replicas, entry)),
             [None, None, Some((0, FOLLOWER)), Some((3, FOLLOWER)), Some((3, DIRECTORY))]

@@ -32,7 +32,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, id: i32, dry_run: 
             return Err(Failure::new(format!("controller {id} is not registered")).into());
         }
     } else if session.confirm(&format!("Unregister controller {id}?"), false)? {
-        admin.unregister_controller(id).await.map_err(named)?;
+        admin.unregister_controller(id).await.map_err(with_exception)?;
     } else {
         return Ok(Exit::FAILURE);
     }
@@ -45,7 +45,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, id: i32, dry_run: 
 }
 
 /// Adds Kafka's exception name for an unknown id. The client keeps only the text of newer errors.
-fn named(error: ClientError) -> anyhow::Error {
+fn with_exception(error: ClientError) -> anyhow::Error {
     let text = error.to_string();
     if !text.contains("is not currently registered") {
         return error.into();

@@ -22,7 +22,7 @@ use super::dead_letters::warn_of_unusable_queue;
 use super::entity::EntityType;
 use super::known;
 use super::options::Request;
-use crate::losses;
+use crate::data_loss;
 
 const TOO_OLD: &str = "The INCREMENTAL_ALTER_CONFIGS API is not supported by the cluster. The API is supported starting from version 2.3.0. \
      You may want to use an older version of this tool to interact with your cluster, or upgrade your brokers to version 2.3.0 or newer to \
@@ -37,7 +37,7 @@ pub(super) fn completed(type_: EntityType, name: &str) -> String {
 }
 
 /// Returns the sentence that precedes the list of changes in a dry run.
-pub(super) fn can_be_updated(type_: EntityType, name: &str) -> String {
+pub(super) fn dry_run_heading(type_: EntityType, name: &str) -> String {
     match name {
         "" => format!("The default config for {} can be updated:", type_.name()),
         _ => format!("The config for {} {name} can be updated:", type_.key()),
@@ -63,7 +63,7 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
         false => BTreeMap::new(),
     };
     let ops = ops(&changes);
-    if request.asks && !losses::confirm(session, admin, &resources, &ops).await? {
+    if request.asks && !data_loss::confirm(session, admin, &resources, &ops).await? {
         return Ok(Exit::FAILURE);
     }
     let alterations = resources.iter().map(|resource| (resource.clone(), ops.clone())).collect_map();
@@ -75,7 +75,7 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
     for resource in &resources {
         let name = &resource.name;
         if let Some(Err(error)) = results.remove(resource) {
-            outcome.failed(session, name, explained(session, type_, &changes, error))?;
+            outcome.failed(session, name, with_advice(session, type_, &changes, error))?;
             continue;
         }
         if resource_type == ConfigResourceType::Broker && !session.compat() {
@@ -86,7 +86,7 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
         }
         let shown = session.shown(name);
         let text = match before.remove(resource) {
-            Some(before) => format!("{}{}", can_be_updated(type_, &shown), differences(type_, &changes, &before.unwrap_or_default())),
+            Some(before) => format!("{}{}", dry_run_heading(type_, &shown), differences(type_, &changes, &before.unwrap_or_default())),
             None => completed(type_, &shown),
         };
         let entity = type_.document(name);
@@ -154,7 +154,7 @@ async fn check_loggers(session: &Session, resource: &ConfigResource, changes: &m
     Ok(())
 }
 
-fn explained(session: &Session, type_: EntityType, changes: &Changes, error: ClientError) -> anyhow::Error {
+fn with_advice(session: &Session, type_: EntityType, changes: &Changes, error: ClientError) -> anyhow::Error {
     if error.is_unsupported_version() {
         return Failure::new(TOO_OLD).caused_by(&error).into();
     }

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_to_delete_are_told_apart_as_kafkas_parser_does() {
+    fn names_to_delete_are_split_as_in_kafka() {
         assert_eq!(listed_names("a, b,,c,"), ["a", "b", "c"]);
         assert_eq!(listed_names(""), [""]);
         assert_eq!(listed_names(","), [","]);

@@ -6,7 +6,7 @@ use std::io::Write;
 
 use ottla_cli::brokers::Registered;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{Cut, Format, TableCell, Tone, paint, print_json, printable, text};
+use ottla_cli::output::{Elide, Format, TableCell, Tone, paint, print_json, printable, text};
 use ottla_cli::session::Session;
 use ottla_cli::{java_exception, select};
 use ottla_client::ClientError;
@@ -19,7 +19,7 @@ use serde_json::{Map, Value, json};
 
 use super::entity::EntityType;
 use super::known;
-use super::meaning::{Meanings, Row};
+use super::description_table::{DescriptionTable, Row};
 use super::options::Request;
 
 /// Returns the line above an entity's configs. An empty name means the defaults of all entities.
@@ -88,14 +88,14 @@ fn missing(session: &mut Session, type_: EntityType, name: &str, known: &BTreeSe
 }
 
 /// Returns the existing entities to describe. The exit code shows whether any was missing.
-async fn chosen(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<(Vec<String>, Exit)> {
+async fn selected_entities(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<(Vec<String>, Exit)> {
     let type_ = request.type_();
     let wanted: Vec<&String> = request.targets.iter().flatten().collect();
     let is_of_brokers = matches!(type_, EntityType::Brokers | EntityType::BrokerLoggers);
     let registered = if is_of_brokers && !session.compat() { Some(Registered::of(admin).await?) } else { None };
     if wanted.is_empty() {
         if let Some(registered) = &registered {
-            registered.warn_of_left_out(session);
+            registered.warn_offline(session);
         }
         let listing = session.with_progress("Listing", names(admin, type_)).await?;
         let mut chosen: Vec<String> = match listing {
@@ -139,14 +139,14 @@ async fn chosen(session: &mut Session, request: &Request, admin: &Admin) -> anyh
 
 pub(super) async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<Exit> {
     let type_ = request.type_();
-    let (names, exit) = chosen(session, request, admin).await?;
+    let (names, exit) = selected_entities(session, request, admin).await?;
     let Some(resource_type) = type_.resource_type() else { return Ok(exit) };
     let resources: Vec<ConfigResource> = names.iter().map(|name| ConfigResource::new(resource_type, name)).collect();
     let explained = session.format() != Format::Plain;
     let mut described = session.with_progress("Describing configs", admin.describe_configs(&resources, None, true, explained)).await;
     let mut documents = Vec::new();
-    let columns = [text("CONFIG").cut(Cut::Middle).whole(), text("VALUE").whole(), text("FROM"), text("DEFAULT").whole()];
-    let mut meanings = Meanings::new(columns, session.width());
+    let columns = [text("CONFIG").cut(Elide::Middle).whole(), text("VALUE").whole(), text("FROM"), text("DEFAULT").whole()];
+    let mut meanings = DescriptionTable::new(columns, session.width());
     for (at, resource) in resources.iter().enumerate() {
         let name = &resource.name;
         if session.format() == Format::Plain {
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_kafkas_and_has_no_secret() {
+    fn line_matches_kafka_and_hides_secrets() {
         let password = entry("ssl.key.password", None, ConfigSource::DynamicBrokerConfig, &[]);
         assert_eq!(line(&password), "  ssl.key.password=null sensitive=true synonyms={}");
         assert_eq!(row(EntityType::Brokers, &password).cells[1].text, "[hidden]");

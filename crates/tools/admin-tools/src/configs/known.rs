@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_are_recognised_and_known_names_are_not() {
+    fn only_typos_get_a_suggestion() {
         assert_eq!(suggestion(EntityType::Topics, "retention.sm"), Some("retention.ms"));
         assert_eq!(suggestion(EntityType::Topics, "log.retention.ms"), Some("retention.ms"));
         assert_eq!(suggestion(EntityType::Topics, "internal.segment.bytes"), None);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_are_secrets_and_so_is_what_may_be_one() {
+    fn passwords_and_unknown_broker_configs_are_secret() {
         assert!(is_secret(EntityType::Brokers, "listener.name.ext.ssl.keystore.password"));
         assert!(is_secret(EntityType::Brokers, "my.plugin.token"));
         assert!(!is_secret(EntityType::Brokers, "log.retention.ms"));

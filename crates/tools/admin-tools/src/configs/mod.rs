@@ -13,7 +13,7 @@ mod dead_letters;
 mod describe;
 mod entity;
 mod known;
-mod meaning;
+mod description_table;
 mod options;
 mod pairs;
 mod quotas;
@@ -46,7 +46,7 @@ pub fn definition_of(type_: &str, name: &str) -> Option<&'static ottla_log::meta
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
-    let result = work(session, options, &request);
+    let result = execute(session, options, &request);
     if !session.compat() {
         return result;
     }
@@ -65,7 +65,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     })
 }
 
-fn work(session: &mut Session, options: &Options, request: &Request) -> anyhow::Result<Exit> {
+fn execute(session: &mut Session, options: &Options, request: &Request) -> anyhow::Result<Exit> {
     let config = connect::admin_config(session, options, None)?;
     let is_quota = request.type_().resource_type().is_none();
     let changes = match request.action {

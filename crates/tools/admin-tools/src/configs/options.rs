@@ -90,14 +90,14 @@ pub(super) struct Request {
 }
 
 /// Returns an argument error, which Kafka's tool reports without its usage text.
-fn refusal(session: &Session, kafkas: impl Into<String>, ours: impl Into<String>) -> anyhow::Error {
+fn arg_error(session: &Session, kafkas: impl Into<String>, ours: impl Into<String>) -> anyhow::Error {
     if session.compat() { Failure::new(kafkas).into() } else { Usage(ours.into()).into() }
 }
 
-/// Like [`refusal`], with the same message in and outside compatibility mode.
-fn refused(session: &Session, text: impl Into<String>) -> anyhow::Error {
+/// Like [`arg_error`], with the same message in and outside compatibility mode.
+fn invalid(session: &Session, text: impl Into<String>) -> anyhow::Error {
     let text = text.into();
-    refusal(session, text.clone(), text)
+    arg_error(session, text.clone(), text)
 }
 
 impl Request {
@@ -117,29 +117,29 @@ impl Request {
                     "Invalid entity type {text}, the entity type must be one of {} with a --bootstrap-server or --bootstrap-controller argument",
                     TYPES.map(EntityType::name).join(", ")
                 );
-                refusal(session, kafkas, format!("--entity-type takes {}, not '{text}'", listed(TYPES.map(EntityType::name), "or")))
+                arg_error(session, kafkas, format!("--entity-type takes {}, not '{text}'", listed(TYPES.map(EntityType::name), "or")))
             })
         };
         let types: Vec<EntityType> = typed.iter().map(known).collect::<Result<_, _>>()?;
         match types[..] {
             [] => {
-                return Err(refusal(
+                return Err(arg_error(
                     session,
                     "At least one entity type must be specified",
                     "specify an entity: --topic TOPIC, --broker ID, ...",
                 ));
             }
             [_] | [EntityType::Users, EntityType::Clients] | [EntityType::Clients, EntityType::Users] => {}
-            _ => return Err(refused(session, "Only 'users' and 'clients' entity types may be specified together")),
+            _ => return Err(invalid(session, "Only 'users' and 'clients' entity types may be specified together")),
         }
         let has_generic = ["entity-name", "entity-type", "entity-default"].iter().any(|name| options.has(name));
         let has_specific = NAME_FLAGS.iter().chain(&DEFAULTS_FLAGS).any(|(name, _)| options.has(name));
         if has_generic && has_specific {
-            return Err(refused(session, "--entity-{type,name,default} should not be used in conjunction with specific entity flags"));
+            return Err(invalid(session, "--entity-{type,name,default} should not be used in conjunction with specific entity flags"));
         }
         let names = names(session, options)?;
         if session.compat() && options.has("bootstrap-server") && options.has("bootstrap-controller") {
-            return Err(refused(session, "Only one of --bootstrap-server or --bootstrap-controller can be specified"));
+            return Err(invalid(session, "Only one of --bootstrap-server or --bootstrap-controller can be specified"));
         }
         check_names(session, options, &types, &names)?;
         match action {
@@ -150,7 +150,7 @@ impl Request {
             // Kafka's tool uses only the first name.
             [type_] if session.compat() && type_.resource_type().is_some() => vec![names.into_iter().take(1).collect()],
             [_] if names.len() > 1 && !session.compat() => names.into_iter().map(|name| vec![name]).collect(),
-            _ if names.len() > types.len() => return Err(refused(session, "More entity names specified than entity types")),
+            _ if names.len() > types.len() => return Err(invalid(session, "More entity names specified than entity types")),
             _ => vec![names],
         };
         Ok(Request {
@@ -159,7 +159,7 @@ impl Request {
             targets,
             all: options.has("all"),
             dry_run: options.has("dry-run"),
-            asks: crate::losses::asks(session, options),
+            asks: crate::data_loss::can_prompt(session, options),
         })
     }
 
@@ -181,14 +181,14 @@ fn types(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
     if repeated.is_empty() {
         return Ok(types);
     }
-    Err(refused(session, format!("Duplicate entity type(s) specified: {}", repeated.join(","))))
+    Err(invalid(session, format!("Duplicate entity type(s) specified: {}", repeated.join(","))))
 }
 
 fn check_connection(session: &Session, options: &Options) -> anyhow::Result<()> {
     if options.has("bootstrap-controller") || connect::has_servers(session, options) {
         return Ok(());
     }
-    Err(refusal(
+    Err(arg_error(
         session,
         "Either --bootstrap-server or --bootstrap-controller must be specified.",
         "--bootstrap-server is missing (or --bootstrap-controller, KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)",
@@ -202,7 +202,7 @@ fn names(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
         options.occurrences(&["entity-name", "entity-default"]).into_iter().map(|(_, value)| value.to_owned()).collect();
     for (flag, _) in NAME_FLAGS {
         if session.compat() {
-            names.extend(options.value(flag).map_err(alone)?.map(str::to_owned));
+            names.extend(options.value(flag).map_err(without_usage)?.map(str::to_owned));
         } else {
             names.extend(options.values(flag).into_iter().map(str::to_owned));
         }
@@ -212,7 +212,7 @@ fn names(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
 }
 
 /// Converts a usage error for an invalid value, which Kafka's tool reports without its usage text.
-fn alone(mistake: Usage) -> anyhow::Error {
+fn without_usage(mistake: Usage) -> anyhow::Error {
     Failure::new(mistake.0).into()
 }
 
@@ -225,7 +225,7 @@ fn check_names(session: &Session, options: &Options, types: &[EntityType], names
         let mut given = Vec::new();
         for flag in flags.iter().filter(|flag| options.has(flag)) {
             if session.compat() {
-                given.extend(options.value(flag).map_err(alone)?);
+                given.extend(options.value(flag).map_err(without_usage)?);
             } else {
                 given.extend(options.values(flag).into_iter().filter(|name| !name.is_empty()));
             }
@@ -236,7 +236,7 @@ fn check_names(session: &Session, options: &Options, types: &[EntityType], names
     if types.contains(&EntityType::Brokers) || types.contains(&EntityType::BrokerLoggers) {
         for id in given(&["entity-name", "broker", "broker-logger"])? {
             if id.parse::<i32>().is_err() {
-                return Err(refusal(
+                return Err(arg_error(
                     session,
                     format!("The entity name for {type_} must be a valid integer broker id, but it is: {id}"),
                     format!("invalid broker id '{id}': expected a number"),
@@ -247,7 +247,7 @@ fn check_names(session: &Session, options: &Options, types: &[EntityType], names
     if types.contains(&EntityType::Ips) {
         for ip in given(&["entity-name", "ip"])? {
             if !is_address(ip) {
-                return Err(refusal(
+                return Err(arg_error(
                     session,
                     format!("The entity name for {type_} must be a valid IP or resolvable host, but it is: {ip}"),
                     format!("'{ip}' is not an IP address or a resolvable hostname"),
@@ -272,10 +272,10 @@ fn type_names(types: &[EntityType]) -> String {
 
 fn check_describe(session: &mut Session, options: &Options, types: &[EntityType], names: &[String]) -> anyhow::Result<()> {
     if options.has("entity-default") && !types.iter().any(|type_| type_.has_defaults()) {
-        return Err(refused(session, format!("--entity-default must not be specified with --describe of {}", type_names(types))));
+        return Err(invalid(session, format!("--entity-default must not be specified with --describe of {}", type_names(types))));
     }
     if types.contains(&EntityType::BrokerLoggers) && names.iter().all(String::is_empty) {
-        return Err(refused(session, format!("An entity name must be specified with --describe of {}", type_names(types))));
+        return Err(invalid(session, format!("An entity name must be specified with --describe of {}", type_names(types))));
     }
     for flag in ["add-config-file", "password-file", "dry-run"] {
         if options.has(flag) && !session.compat() {
@@ -289,24 +289,24 @@ fn check_alter(session: &mut Session, options: &Options, types: &[EntityType], n
     let has_name = names.iter().any(|name| !name.is_empty());
     if types.iter().any(|type_| type_.has_defaults()) {
         if names.is_empty() {
-            return Err(refused(
+            return Err(invalid(
                 session,
                 "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips",
             ));
         }
     } else if !has_name {
-        return Err(refused(session, format!("An entity name must be specified with --alter of {}", type_names(types))));
+        return Err(invalid(session, format!("An entity name must be specified with --alter of {}", type_names(types))));
     }
     let changes = ["add-config", "add-config-file", "delete-config", "append-config", "subtract-config"];
     if session.compat() && options.has("add-config") && options.has("add-config-file") {
-        return Err(refused(session, "Only one of --add-config or --add-config-file must be specified"));
+        return Err(invalid(session, "Only one of --add-config or --add-config-file must be specified"));
     }
     if !changes.iter().any(|flag| options.has(flag)) {
-        return Err(refused(session, "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter"));
+        return Err(invalid(session, "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter"));
     }
     if session.compat() {
         let is_complete = types.len() == names.len();
-        return if is_complete { Ok(()) } else { Err(refused(session, "An entity name must be specified for every entity type")) };
+        return if is_complete { Ok(()) } else { Err(invalid(session, "An entity name must be specified for every entity type")) };
     }
     // An empty name may be an unset shell variable, so it must not change the defaults.
     let mut flags = NAME_FLAGS.iter().map(|(flag, _)| *flag).chain(["entity-name"]);

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn both_read_alike_what_kafka_reads_right() {
+    fn both_parsers_agree_on_simple_input() {
         for (text, expected) in [
             ("a=1", &[("a", "1")][..]),
             ("a=1,b=[x,y],c=", &[("a", "1"), ("b", "x,y"), ("c", "")]),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_keeps_its_own_brackets_and_signs() {
+    fn values_keep_inner_brackets_and_equals_signs() {
         assert_eq!(pairs("listeners=[A://[::1]:1,B://[::1]:2],x=1"), owned(&[("listeners", "A://[::1]:1,B://[::1]:2"), ("x", "1")]));
         assert_eq!(pairs("listeners=A://[::1]:1"), owned(&[("listeners", "A://[::1]:1")]));
         assert_eq!(as_kafka("listeners=A://[::1]:1"), owned(&[("listeners", "A://::1:1")]));

@@ -22,11 +22,11 @@ use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Map, Value, json};
 
-use super::alter::{can_be_updated, completed};
+use super::alter::{dry_run_heading, completed};
 use super::changes::Changes;
 use super::entity::EntityType;
 use super::known::{IP_QUOTAS, USER_AND_CLIENT_QUOTAS, is_user_or_client_quota};
-use super::meaning::{Meanings, Row};
+use super::description_table::{DescriptionTable, Row};
 use super::options::Request;
 use super::scram;
 
@@ -83,7 +83,7 @@ fn in_kafkas_order(quotas: &BTreeMap<String, f64>) -> Vec<(&str, f64)> {
 
 /// The quotas and credentials of one entity.
 #[derive(Default)]
-struct Described {
+struct EntityQuotas {
     quotas: BTreeMap<String, f64>,
     credentials: Vec<ScramCredentialInfo>,
 }
@@ -94,7 +94,7 @@ fn mechanism_name(info: &ScramCredentialInfo) -> &'static str {
 
 /// Runs `--describe` for users, client ids and IP addresses.
 pub(super) async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<Exit> {
-    let mut all: BTreeMap<ClientQuotaEntity, Described> = BTreeMap::new();
+    let mut all: BTreeMap<ClientQuotaEntity, EntityQuotas> = BTreeMap::new();
     for names in &request.targets {
         let found = session.with_progress("Describing quotas", quotas(admin, &request.types, names)).await;
         for (entity, quotas) in found.map_err(|error| failed(session, error))? {
@@ -136,7 +136,7 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
         Format::Json => print_json(session, &all.iter().map(document).collect::<Vec<_>>())?,
         Format::Table if all.is_empty() => writeln!(session.out, "Nothing is set.")?,
         Format::Table => {
-            let mut meanings = Meanings::new([text("ENTITY").whole(), text("CONFIG").whole(), text("VALUE").whole()], session.width());
+            let mut meanings = DescriptionTable::new([text("ENTITY").whole(), text("CONFIG").whole(), text("VALUE").whole()], session.width());
             meanings.rows = all.iter().flat_map(rows).collect();
             session.out.write_all(meanings.render(session.color()).as_bytes())?;
         }
@@ -144,7 +144,7 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
     Ok(Exit::SUCCESS)
 }
 
-fn document((entity, described): (&ClientQuotaEntity, &Described)) -> Value {
+fn document((entity, described): (&ClientQuotaEntity, &EntityQuotas)) -> Value {
     let mut document = json!({"entity": entity});
     if !described.quotas.is_empty() {
         document["quotas"] = json!(described.quotas);
@@ -158,7 +158,7 @@ fn document((entity, described): (&ClientQuotaEntity, &Described)) -> Value {
 }
 
 /// Formats an entity for ottla's own output: `user alice, any other client-id`.
-fn whose(entity: &ClientQuotaEntity) -> String {
+fn entity_label(entity: &ClientQuotaEntity) -> String {
     let part = |(key, name): (&String, &Option<String>)| match name {
         Some(name) => format!("{key} {name}"),
         None => format!("any other {key}"),
@@ -167,7 +167,7 @@ fn whose(entity: &ClientQuotaEntity) -> String {
     entity.iter().rev().map(part).collect::<Vec<_>>().join(", ")
 }
 
-fn rows((entity, described): (&ClientQuotaEntity, &Described)) -> Vec<Row> {
+fn rows((entity, described): (&ClientQuotaEntity, &EntityQuotas)) -> Vec<Row> {
     let meaning = |name: &str| USER_AND_CLIENT_QUOTAS.iter().chain(&IP_QUOTAS).find(|(known, _)| *known == name).map_or("", |it| it.1);
     let quotas = described.quotas.iter().map(|(name, value)| (name.as_str(), value.to_string(), meaning(name)));
     let credentials = described
@@ -175,7 +175,7 @@ fn rows((entity, described): (&ClientQuotaEntity, &Described)) -> Vec<Row> {
         .iter()
         .map(|info| (mechanism_name(info), format!("{} iterations", info.iterations), "A password, for logins by this mechanism."));
     let row = |(name, value, meaning): (&str, String, &str)| Row {
-        cells: vec![whose(entity).into(), name.into(), value.into()],
+        cells: vec![entity_label(entity).into(), name.into(), value.into()],
         meaning: meaning.to_owned(),
     };
     quotas.chain(credentials).map(row).collect()
@@ -260,7 +260,7 @@ pub(super) async fn alter(
             Ok(None) => return Ok(Exit::INTERRUPTED),
             Ok(Some((details, configs))) => {
                 let name = session.shown(name);
-                let text = if request.dry_run { can_be_updated(type_, &name) + &details } else { completed(type_, &name) };
+                let text = if request.dry_run { dry_run_heading(type_, &name) + &details } else { completed(type_, &name) };
                 let entity = entity(&request.types, names);
                 let document = json!({"entity": entity, "change": "altered", "dryRun": request.dry_run, "configs": configs});
                 outcome.done(session, Some(&text), document)?;
@@ -296,7 +296,7 @@ pub(super) fn check(session: &Session, request: &Request, changes: &Changes) -> 
 }
 
 /// What was changed, as text for people and as JSON.
-type Changed = (String, Value);
+type ChangeReport = (String, Value);
 
 async fn alter_quotas(
     session: &mut Session,
@@ -304,7 +304,7 @@ async fn alter_quotas(
     names: &[String],
     changes: &Changes,
     admin: &Admin,
-) -> anyhow::Result<Option<Changed>> {
+) -> anyhow::Result<Option<ChangeReport>> {
     let entity = entity(&request.types, names);
     let found = quotas(admin, &request.types, names).await.map_err(|error| failed(session, error))?;
     let before = found.into_values().next().unwrap_or_default();
@@ -352,7 +352,7 @@ async fn alter_credentials(
     names: &[String],
     changes: &Changes,
     admin: &Admin,
-) -> anyhow::Result<Option<Changed>> {
+) -> anyhow::Result<Option<ChangeReport>> {
     let user = &names[0];
     let Some(alterations) = scram::alterations(session, options, user, changes)? else { return Ok(None) };
     let mut details = String::new();
@@ -419,6 +419,6 @@ mod tests {
         let names = ["alice".to_owned(), String::new()];
         let entity = entity(&[EntityType::Users, EntityType::Clients], &names);
         assert_eq!(described(&entity), "user-principal 'alice', the default client-id");
-        assert_eq!(whose(&entity), "user alice, any other client-id");
+        assert_eq!(entity_label(&entity), "user alice, any other client-id");
     }
 }

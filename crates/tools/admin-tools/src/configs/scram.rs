@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_may_be_left_out_and_is_never_told() {
+    fn password_is_optional_and_never_printed() {
         let [kafkas, ours] = both("iterations=8192");
         assert_eq!(kafkas.unwrap_err(), "Invalid credential property SCRAM_SHA_256=iterations=8192");
         assert_eq!(ours, Ok((8192, None)));
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn iterations_that_would_become_part_of_the_password_are_refused() {
+    fn iterations_after_the_password_are_rejected() {
         let [kafkas, ours] = both("password=p,iterations=8192");
         assert_eq!(kafkas, Ok((4096, Some("p,iterations=8192".to_owned()))));
         assert!(

@@ -40,16 +40,16 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return validate_regex(session, options);
     }
     let limits = Limits::read(options)?;
-    match work(session, action, options, limits) {
+    match execute(session, action, options, limits) {
         Err(error) if limits.is_some() && !error.is::<Usage>() => {
             session.report(&error);
             Ok(lag_check::UNKNOWN)
         }
-        result => group_tools::conclude(session, Kind::Consumer, Exit::SUCCESS, result),
+        result => group_tools::to_exit_code(session, Kind::Consumer, Exit::SUCCESS, result),
     }
 }
 
-fn work(session: &mut Session, action: Action, options: &Options, limits: Option<Limits>) -> anyhow::Result<Exit> {
+fn execute(session: &mut Session, action: Action, options: &Options, limits: Option<Limits>) -> anyhow::Result<Exit> {
     let filter = if action == Action::List { Some(list_filter(options)?) } else { None };
     let target = if action == Action::ResetOffsets { Target::read(session, options)? } else { None };
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
@@ -58,14 +58,14 @@ fn work(session: &mut Session, action: Action, options: &Options, limits: Option
     let runtime = runtime()?;
     let result = runtime.block_on(async {
         let admin = group_tools::connection::connect(session, options, &config, Kind::Consumer).await?;
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         if action == Action::Describe {
             check_topics(session, options, &admin).await?;
         }
         match action {
             Action::List => list(session, options, &admin, filter.unwrap_or_default()).await,
             Action::Describe if options.has("watch") => watch::run(session, options, &admin).await,
-            Action::Describe if selection::asks_for_status(options) => lag_check::run(session, options, &admin, limits).await,
+            Action::Describe if selection::wants_status(options) => lag_check::run(session, options, &admin, limits).await,
             Action::Describe => describe::run(session, options, &admin).await,
             Action::Delete => delete::groups(session, options, &admin, &servers).await,
             Action::DeleteOffsets => delete::offsets(session, options, &admin).await,

@@ -8,7 +8,7 @@ use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
 use super::selection::STATUS_FLAGS;
-use crate::group_tools::arguments::{at_most_one_of, check_describe, need_groups, need_servers, one_action};
+use crate::group_tools::arguments::{at_most_one_of, check_describe, require_groups, require_servers, one_action};
 use crate::group_tools::reset_flags;
 
 pub(crate) fn command() -> Command {
@@ -121,15 +121,15 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
     }
     options.conflict("watch", &["max", "max-age", "wait"])?;
     if !options.has("validate-regex") {
-        need_servers(session, options)?;
+        require_servers(session, options)?;
     }
     if options.has("describe") {
-        need_groups(options, "describe", "[group], [all-groups]")?;
+        require_groups(options, "describe", "[group], [all-groups]")?;
         check_describe(options)?;
         options.conflict("watch", &["members", "state"])?;
     }
     if options.has("delete") {
-        need_groups(options, "delete", "[group], [all-groups]")?;
+        require_groups(options, "delete", "[group], [all-groups]")?;
         if options.has("topic") {
             return Err(options.mistake(
                 "The consumer does not support topic-specific offset deletion from a consumer group.",
@@ -145,7 +145,7 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
     }
     if options.has("reset-offsets") {
         check_reset(session, options)?;
-        need_groups(options, "reset-offsets", "[group], [all-groups]")?;
+        require_groups(options, "reset-offsets", "[group], [all-groups]")?;
         at_most_one_of(options, &RESET_TARGETS)?;
         options.conflict("from-group", &RESET_TARGETS)?;
     }

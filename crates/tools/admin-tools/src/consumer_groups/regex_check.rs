@@ -19,11 +19,11 @@ const NESTED_REPEAT: &str = "invalid nested repetition operator";
 const TRAILING_BACKSLASH: &str = "trailing backslash at end of expression";
 
 /// The largest number of repetitions that RE2 accepts.
-const MOST_REPEATS: u32 = 1000;
+const MAX_REPEATS: u32 = 1000;
 
 /// What precedes the next character. This decides whether a repetition operator may follow.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Before {
+enum PrevToken {
     Nothing,
     Atom,
     Repetition,
@@ -33,12 +33,12 @@ struct Scanner<'a> {
     rest: &'a str,
     open_groups: usize,
     names: Vec<String>,
-    before: Before,
+    before: PrevToken,
 }
 
 /// Returns the reason if the expression is not valid.
 pub(super) fn check(expression: &str) -> Result<(), &'static str> {
-    let mut scanner = Scanner { rest: expression, open_groups: 0, names: Vec::new(), before: Before::Nothing };
+    let mut scanner = Scanner { rest: expression, open_groups: 0, names: Vec::new(), before: PrevToken::Nothing };
     while let Some(next) = scanner.rest.chars().next() {
         scanner.step(next)?;
     }
@@ -72,17 +72,17 @@ impl Scanner<'_> {
                 self.take();
                 // RE2/J reports this as an internal error too.
                 self.open_groups = self.open_groups.checked_sub(1).ok_or(INTERNAL)?;
-                self.before = Before::Atom;
+                self.before = PrevToken::Atom;
                 Ok(())
             }
             '|' => {
                 self.take();
-                self.before = Before::Nothing;
+                self.before = PrevToken::Nothing;
                 Ok(())
             }
             '[' => {
                 self.take();
-                self.before = Before::Atom;
+                self.before = PrevToken::Atom;
                 self.class()
             }
             '*' | '+' | '?' => {
@@ -91,7 +91,7 @@ impl Scanner<'_> {
             }
             '{' => match self.counts() {
                 Some((min, max)) => {
-                    if min > MOST_REPEATS || max.is_some_and(|max| max > MOST_REPEATS || max < min) {
+                    if min > MAX_REPEATS || max.is_some_and(|max| max > MAX_REPEATS || max < min) {
                         return Err(BAD_REPEAT_COUNT);
                     }
                     self.repetition()
@@ -99,13 +99,13 @@ impl Scanner<'_> {
                 // A brace that does not start a valid count is an ordinary character.
                 None => {
                     self.take();
-                    self.before = Before::Atom;
+                    self.before = PrevToken::Atom;
                     Ok(())
                 }
             },
             '\\' => {
                 self.take();
-                self.before = Before::Atom;
+                self.before = PrevToken::Atom;
                 if self.take_prefix("Q") {
                     let end = self.rest.find("\\E");
                     self.rest = end.map_or("", |end| &self.rest[end + 2..]);
@@ -119,7 +119,7 @@ impl Scanner<'_> {
             }
             _ => {
                 self.take();
-                self.before = Before::Atom;
+                self.before = PrevToken::Atom;
                 Ok(())
             }
         }
@@ -127,12 +127,12 @@ impl Scanner<'_> {
 
     fn repetition(&mut self) -> Result<(), &'static str> {
         match self.before {
-            Before::Nothing => return Err(BAD_REPEAT_ARGUMENT),
-            Before::Repetition => return Err(NESTED_REPEAT),
-            Before::Atom => {}
+            PrevToken::Nothing => return Err(BAD_REPEAT_ARGUMENT),
+            PrevToken::Repetition => return Err(NESTED_REPEAT),
+            PrevToken::Atom => {}
         }
         self.take_prefix("?");
-        self.before = Before::Repetition;
+        self.before = PrevToken::Repetition;
         Ok(())
     }
 
@@ -157,7 +157,7 @@ impl Scanner<'_> {
 
     /// Parses the start of a group, after `(`.
     fn group(&mut self) -> Result<(), &'static str> {
-        self.before = Before::Nothing;
+        self.before = PrevToken::Nothing;
         if !self.take_prefix("?") {
             self.open_groups += 1;
             return Ok(());
@@ -323,7 +323,7 @@ mod tests {
 
     /// The expected results are what the tool of Kafka 4.3 prints.
     #[test]
-    fn verdicts_are_kafkas() {
+    fn results_match_kafka() {
         let valid = [
             "a{",
             "a{1",

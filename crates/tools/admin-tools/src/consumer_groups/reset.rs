@@ -19,8 +19,8 @@ use crate::group_status::reset_warnings;
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, is_explained};
 use crate::group_tools::resets::{self, NewOffsets};
-use crate::group_tools::target::{Committed, Target, check_whole, committed, new_offsets};
-use crate::group_tools::{Kind, explain, group_ids, other_group, stop_members};
+use crate::group_tools::target::{Committed, Target, check_all_or_none, committed, new_offsets};
+use crate::group_tools::{Kind, explain, group_ids, other_group, stop_members_hint};
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<Target>) -> anyhow::Result<Exit> {
     let mut ids = group_ids(session, options, admin, Kind::Consumer).await?;
@@ -49,7 +49,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
                     writeln!(session.out, "\nError: {text}")?;
                     new_offsets.insert(id, NewOffsets::new());
                 } else {
-                    let advice = stop_members(group.members.len());
+                    let advice = stop_members_hint(group.members.len());
                     exit = session.report(&Failure::new(text.trim_end_matches('.')).advise(advice).into());
                 }
                 continue;
@@ -85,7 +85,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     // Check first, so that the reset's own commit is not mistaken for the application's.
     let warnings = if execute || !options.has("export") { reset_warnings(admin, existing).await } else { Vec::new() };
     if execute && !session.compat() {
-        check_whole(options, exit, new_offsets.len())?;
+        check_all_or_none(options, exit, new_offsets.len())?;
         for (done, (id, offsets)) in new_offsets.iter().enumerate() {
             if let Err(error) = commit(admin, id, offsets).await {
                 // The groups before this one were already reset.

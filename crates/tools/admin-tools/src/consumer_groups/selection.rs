@@ -19,7 +19,7 @@ use crate::group_tools::{Kind, chosen_ids, explain};
 
 pub(super) const STATUS_FLAGS: [&str; 4] = ["status", "max", "max-age", "wait"];
 
-pub(super) fn asks_for_status(options: &Options) -> bool {
+pub(super) fn wants_status(options: &Options) -> bool {
     options.has("topic") || STATUS_FLAGS.iter().any(|flag| options.has(flag))
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Selection<'a> {
 
 impl<'a> Selection<'a> {
     pub(super) fn new(session: &Session, options: &'a Options, admin: &'a Admin) -> Selection<'a> {
-        let detail = if asks_for_status(options) || (session.terminals.stdout && session.format() != Format::Plain) {
+        let detail = if wants_status(options) || (session.terminals.stdout && session.format() != Format::Plain) {
             Detail::Status
         } else if options.is_short() {
             Detail::StartOffsets
@@ -55,7 +55,7 @@ impl<'a> Selection<'a> {
 
     /// Samples the selected groups. Prints nothing, so it cannot corrupt a full-screen view.
     pub(super) async fn sample(&mut self) -> anyhow::Result<Vec<GroupStatus>> {
-        if asks_for_status(self.options) {
+        if wants_status(self.options) {
             return self.sample_all_types().await;
         }
         let (admin, mut groups) = (self.admin, Vec::new());

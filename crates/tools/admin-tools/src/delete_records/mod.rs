@@ -14,7 +14,7 @@ use std::io::Write;
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, file, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
-use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
@@ -27,7 +27,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::counts::counted_with_commas;
-use crate::losses;
+use crate::data_loss;
 use plan::Row;
 use request::Request;
 
@@ -80,13 +80,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
         options.require("offset-json-file")?;
     }
-    match work(session, options) {
+    match execute(session, options) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::caught(&error)),
         other => other,
     }
 }
 
-fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
     let config = connect::admin_config(session, options, None)?;
     let servers = connect::describe_servers(&config);
@@ -100,7 +100,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             }
             connected => connected?,
         };
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         if session.compat() {
             return delete_as_kafka(session, &admin, &request).await;
         }
@@ -117,9 +117,9 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             let table = plan_table(&rows).render(session.width(), false);
             session.err.write_all(table.as_bytes())?;
         }
-        if records > 0 && losses::asks(session, options) {
+        if records > 0 && data_loss::can_prompt(session, options) {
             let topics: Vec<String> = options.values("topic").into_iter().map(str::to_owned).collect();
-            losses::warn_of_keepers(session, &admin, &topics).await?;
+            data_loss::warn_internal_topics(session, &admin, &topics).await?;
         }
         let question = format!("Delete {} at {servers}?", counted_with_commas(records.unsigned_abs(), "record"));
         if records > 0 && !session.confirm(&question, request.is_by_flags())? {
@@ -170,7 +170,7 @@ async fn delete(session: &mut Session, admin: &Admin, rows: &[Row]) -> anyhow::R
         }
         Format::Table => {
             let mut table =
-                Table::new([text("TOPIC").cut(Cut::Middle), number("PARTITION").or("PART"), number("FIRST-OFFSET"), text("STATE")]);
+                Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), number("FIRST-OFFSET"), text("STATE")]);
             for (partition, result) in &results {
                 let (first, state) = match result {
                     Ok(low_watermark) => (low_watermark.to_string(), TableCell::toned("ok", Tone::Good)),
@@ -199,7 +199,7 @@ async fn delete(session: &mut Session, admin: &Admin, rows: &[Row]) -> anyhow::R
 
 fn plan_table(rows: &[Row]) -> Table {
     let mut table = Table::new([
-        text("TOPIC").cut(Cut::Middle),
+        text("TOPIC").cut(Elide::Middle),
         number("PARTITION").or("PART"),
         number("FIRST-OFFSET").or("FIRST"),
         number("NEW-FIRST-OFFSET").or("NEW-FIRST"),
@@ -233,7 +233,7 @@ fn print_plan(session: &mut Session, rows: &[Row]) -> anyhow::Result<()> {
 
 /// Returns the offsets that a deletion would remove, or `None` after it has reported why it is
 /// impossible. The offset -1 stands for a partition's end.
-pub async fn doomed(
+pub async fn offsets_to_delete(
     session: &mut Session,
     admin: &Admin,
     before: BTreeMap<TopicPartition, i64>,

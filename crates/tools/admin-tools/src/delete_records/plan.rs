@@ -11,7 +11,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::request::{Before, END, Request};
+use super::request::{Cutoff, END, Request};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Row {
@@ -39,7 +39,7 @@ pub(super) async fn make(session: &mut Session, admin: &Admin, request: &Request
     let mut starts = session.with_progress("Reading offsets", ask(OffsetSpec::Earliest)).await;
     let mut ends = ask(OffsetSpec::Latest).await;
     let mut since = BTreeMap::new();
-    if let Some(Before::Time(moment)) = wanted.values().next() {
+    if let Some(Cutoff::Time(moment)) = wanted.values().next() {
         since = ask(OffsetSpec::Timestamp(*moment)).await;
     }
     let mut rows = Vec::new();
@@ -49,10 +49,10 @@ pub(super) async fn make(session: &mut Session, admin: &Admin, request: &Request
         let found = taken(&mut starts).and_then(|start| {
             let end = taken(&mut ends)?.offset;
             let before = match before {
-                Before::Offset(END) => end,
-                Before::Offset(offset) => *offset,
+                Cutoff::Offset(END) => end,
+                Cutoff::Offset(offset) => *offset,
                 // Without a record since that time, all records are older.
-                Before::Time(_) => Some(taken(&mut since)?.offset).filter(|offset| *offset >= 0).unwrap_or(end),
+                Cutoff::Time(_) => Some(taken(&mut since)?.offset).filter(|offset| *offset >= 0).unwrap_or(end),
             };
             Ok((start.offset, end, before))
         });
@@ -86,7 +86,7 @@ async fn partitions(
     session: &mut Session,
     admin: &Admin,
     request: &Request,
-) -> Result<(BTreeMap<TopicPartition, Before>, Vec<Failure>), ClientError> {
+) -> Result<(BTreeMap<TopicPartition, Cutoff>, Vec<Failure>), ClientError> {
     let listings = session.with_progress("Listing topics", admin.list_topics()).await?;
     let all: Vec<Candidate> = listings.into_iter().map(|it| Candidate { name: it.name, internal: it.is_internal }).collect();
     let metadata = admin.cluster().metadata();
@@ -110,7 +110,7 @@ async fn partitions(
                         failures.push(no_partition(&partition.topic, partition.partition, count));
                     }
                     Some(_) => {
-                        wanted.insert(partition.clone(), Before::Offset(*offset));
+                        wanted.insert(partition.clone(), Cutoff::Offset(*offset));
                     }
                 }
             }

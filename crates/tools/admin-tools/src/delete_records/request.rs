@@ -17,7 +17,7 @@ pub(super) const END: i64 = -1;
 
 /// The point before which all records are deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Before {
+pub(super) enum Cutoff {
     /// This offset. [`END`] deletes all records.
     Offset(i64),
     /// The first record at or after this time, in milliseconds since 1970.
@@ -27,7 +27,7 @@ pub(super) enum Before {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
     File(BTreeMap<TopicPartition, i64>),
-    Flags { topics: Vec<(String, Partitions)>, before: Before },
+    Flags { topics: Vec<(String, Partitions)>, before: Cutoff },
 }
 
 const FLAGS: [&str; 3] = ["before-offset", "before-time", "all"];
@@ -49,16 +49,16 @@ impl Request {
             if offset < 0 {
                 return Err(Usage(format!("--before-offset must be 0 or greater, not {offset}; to delete every record, use --all")).into());
             }
-            Before::Offset(offset)
+            Cutoff::Offset(offset)
         } else if let Some(text) = options.value("before-time")? {
             let moment =
                 time::past(text, SystemClock::new().now_ms(), "--all").map_err(|error| Usage(format!("--before-time: {error}")))?;
             if !session.quiet() {
                 session.warn(format_args!("selecting records older than {}", time::utc_and_local_text(moment)));
             }
-            Before::Time(moment)
+            Cutoff::Time(moment)
         } else if options.has("all") {
-            Before::Offset(END)
+            Cutoff::Offset(END)
         } else {
             let flags = listed(FLAGS.map(|name| format!("--{name}")), "or");
             return Err(Usage(format!("specify what to delete with {flags}")).into());
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn error_names_the_missing_field() {
         assert_eq!(read("{}", true), Err("Missing partitions field".into()));
         assert_eq!(read(r#"{"partitions":[{"topic":"t","partition":1}]}"#, true), Err("No such field exists: `offset`".into()));
         assert_eq!(read(r#"{"partitions":[{"topic":"t","partition":1}]}"#, false), Err("f: partitions[0]: 'offset' is missing".into()));

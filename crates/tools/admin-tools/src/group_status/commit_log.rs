@@ -21,7 +21,7 @@ const TAIL_RECORDS: i64 = 10_000;
 
 /// A group's commits for one partition.
 #[derive(Default)]
-struct History {
+struct CommitHistory {
     commits: Commits,
     offset: Option<i64>,
     /// The number of commits since the group's members last changed.
@@ -40,7 +40,7 @@ pub(super) async fn read(admin: &Admin, scanner: &mut Scanner<'_>, groups: Vec<&
     let Some(logs) = logs.remove(CONSUMER_OFFSETS).filter(|logs| !logs.is_empty()) else { return };
     let partition_of = |group: &str| TopicPartition::new(CONSUMER_OFFSETS, hash_code(group).checked_abs().unwrap_or(0) % logs.len() as i32);
     // By group, and by the rest of the record's key, which is the topic and the partition.
-    let (mut histories, mut ranges) = (BTreeMap::<Vec<u8>, BTreeMap<Vec<u8>, History>>::new(), BTreeMap::new());
+    let (mut histories, mut ranges) = (BTreeMap::<Vec<u8>, BTreeMap<Vec<u8>, CommitHistory>>::new(), BTreeMap::new());
     for group in &groups {
         let partition = partition_of(&group.name);
         let log = logs[partition.partition as usize];
@@ -64,7 +64,7 @@ pub(super) async fn read(admin: &Admin, scanner: &mut Scanner<'_>, groups: Vec<&
 
 /// Adds an offsets-topic record to the histories. Keys start with the record type and group id;
 /// commit values start with the version and offset.
-fn replay(record: &ConsumerRecord, histories: &mut BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, History>>) -> Option<()> {
+fn replay(record: &ConsumerRecord, histories: &mut BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, CommitHistory>>) -> Option<()> {
     let mut key = record.key.as_deref()?;
     let (record_type, length) = (key.try_get_i16().ok()?, key.try_get_u16().ok()?);
     let (group, partition) = key.split_at_checked(length.into())?;

@@ -28,7 +28,7 @@ pub(super) struct OpenTransaction {
 
 /// A period in which a partition had unread offsets and its committed offset did not move.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wait {
+pub(super) struct StallPeriod {
     pub(super) since_ms: i64,
     /// Whether it began at an unknown time before the first sample.
     pub(super) began_earlier: bool,
@@ -44,7 +44,7 @@ pub struct PartitionStatus {
     pub member: Option<usize>,
     /// The transaction that blocks the group on this partition, if its coordinator identified it.
     pub(super) transaction: Option<OpenTransaction>,
-    pub(super) wait: Option<Wait>,
+    pub(super) wait: Option<StallPeriod>,
 }
 
 #[derive(Clone, Debug)]

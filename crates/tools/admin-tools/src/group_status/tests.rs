@@ -80,7 +80,7 @@ fn a_job_without_members_has_stopped_after_three_missed_checkpoints_and_at_least
 }
 
 #[test]
-fn commits_may_be_uneven_or_come_in_bursts_as_those_of_flink_do() {
+fn tolerates_uneven_and_bursty_flink_commits() {
     for (period_ms, within) in [(6000, &[0, 2000][..]), (10_000, &[0, 5, 9, 14])] {
         let mut commits = super::commits::Commits::default();
         (0..5).flat_map(|period| within.iter().map(move |ms| period * period_ms + ms)).for_each(|at_ms| commits.add(at_ms));
@@ -89,14 +89,14 @@ fn commits_may_be_uneven_or_come_in_bursts_as_those_of_flink_do() {
 }
 
 #[test]
-fn offsets_from_a_reset_and_an_idle_topic_raise_no_alarm() {
+fn reset_offsets_and_idle_topics_are_not_reported() {
     assert_eq!(statuses(&watched(false, 200, |_| (0, 5, record(0, 0)))), [(0, Status::Unknown)]);
     let idle = watched(false, 520, |second| (second.min(10), second.min(10) + i64::from(second >= 500), record(10, 500)));
     assert_eq!(statuses(&idle), [(0, Status::CaughtUp), (500, Status::Unknown)]);
 }
 
 #[test]
-fn a_stopped_job_is_reported_again_after_a_reset_and_a_few_resets_are_no_job() {
+fn resets_neither_hide_a_stopped_job_nor_count_as_a_job() {
     for (reset_to, meanwhile) in [(0, Status::Stopped), (50, Status::Unknown)] {
         let samples = watched(false, 260, |second| (if second < 200 { second.min(10) } else { reset_to }, 100, record(50, 0)));
         assert_eq!([199, 230, 260].map(|second| samples[second].status()), [Status::Stopped, meanwhile, Status::Stopped]);

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::commit_log;
 use super::commits::MIN_TIMEOUT_MS;
-use super::group::{GroupStatus, OpenTransaction, Wait};
+use super::group::{GroupStatus, OpenTransaction, StallPeriod};
 use super::load::{self, Logs};
 use super::trend::Sample;
 
@@ -146,7 +146,7 @@ impl GroupStatus {
             };
             // A group keeps the offsets of topics that its members no longer subscribe to.
             let is_read = it.member.is_some() || !has_members;
-            let new = Wait { since_ms: now_ms, began_earlier, first_end: it.position.readable_end() };
+            let new = StallPeriod { since_ms: now_ms, began_earlier, first_end: it.position.readable_end() };
             it.wait = (has_work && is_read).then(|| it.wait.unwrap_or(new));
         }
         // Sums over different partitions are not comparable: an offline one would look like

@@ -6,7 +6,7 @@ use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
 /// Returns an error if no bootstrap servers are configured.
-pub(crate) fn need_servers(session: &Session, options: &Options) -> Result<(), Usage> {
+pub(crate) fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
     if connect::has_servers(session, options) {
         return Ok(());
     }
@@ -15,7 +15,7 @@ pub(crate) fn need_servers(session: &Session, options: &Options) -> Result<(), U
 }
 
 /// Returns an error unless `--group` or `--all-groups` selects groups.
-pub(crate) fn need_groups(options: &Options, action: &str, in_kafkas_order: &str) -> Result<(), Usage> {
+pub(crate) fn require_groups(options: &Options, action: &str, in_kafkas_order: &str) -> Result<(), Usage> {
     if options.has("group") || options.has("all-groups") {
         return Ok(());
     }

@@ -9,7 +9,7 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception::{exception, thrown};
-use ottla_cli::output::{Cut, Format, MISSING, Table, TableCell, Tone, number, pad, print_json, text, widest};
+use ottla_cli::output::{Elide, Format, MISSING, Table, TableCell, Tone, number, pad, print_json, text, widest};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, Results};
@@ -109,7 +109,7 @@ pub(crate) async fn of_partitions(
 }
 
 fn outcomes_table(outcomes: &Outcomes) -> Table {
-    let mut table = Table::new([text("TOPIC").cut(Cut::Middle), number("PARTITION").or("PART"), text("OFFSET")]);
+    let mut table = Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), text("OFFSET")]);
     for (partition, outcome) in outcomes {
         let number = if partition.partition >= 0 { partition.partition.to_string() } else { MISSING.to_owned() };
         let status = match outcome {

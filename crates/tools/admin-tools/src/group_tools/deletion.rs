@@ -17,7 +17,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
-use super::{Kind, explain, stop_members};
+use super::{Kind, explain, stop_members_hint};
 
 /// Formats groups for a sentence: `'a', 'b'`.
 pub(crate) fn quoted<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
@@ -25,14 +25,14 @@ pub(crate) fn quoted<'a>(groups: impl IntoIterator<Item = &'a String>) -> String
 }
 
 /// Why a group was not deleted: the error, and the message of Kafka's tool.
-struct Refusal {
+struct DeleteError {
     error: ClientError,
     kafka: String,
 }
 
 pub(crate) struct Deletion {
     pub(crate) deleted: Vec<String>,
-    failed: BTreeMap<String, Refusal>,
+    failed: BTreeMap<String, DeleteError>,
 }
 
 /// Deletes groups after a prompt on a terminal, or with `--dry-run` prints what would be deleted.
@@ -66,7 +66,7 @@ pub(crate) async fn delete(
     let mut failed = match kind {
         Kind::Consumer if session.compat() => BTreeMap::new(),
         Kind::Consumer => of_other_kinds(admin, ids).await,
-        Kind::Share | Kind::Streams => refusals(admin, kind, ids).await?,
+        Kind::Share | Kind::Streams => undeletable(admin, kind, ids).await?,
     };
     let ids: Vec<String> = ids.iter().filter(|id| !failed.contains_key(*id)).cloned().collect();
     let all = options.has("all-groups");
@@ -81,14 +81,14 @@ pub(crate) async fn delete(
     for (id, result) in session.with_progress("Deleting groups", admin.delete_groups(&ids)).await {
         match result {
             Ok(()) => deleted.push(id),
-            Err(error) => drop(failed.insert(id, Refusal { kafka: exception(&error), error })),
+            Err(error) => drop(failed.insert(id, DeleteError { kafka: exception(&error), error })),
         }
     }
     Ok(Some(Deletion { deleted, failed }))
 }
 
 /// Finds the share and streams groups, which Kafka's tool for consumer groups would delete too.
-async fn of_other_kinds(admin: &Admin, ids: &[String]) -> BTreeMap<String, Refusal> {
+async fn of_other_kinds(admin: &Admin, ids: &[String]) -> BTreeMap<String, DeleteError> {
     let described = Kind::Consumer.members(admin, ids).await;
     let is_unknown = |id: &&String| matches!(described.get(*id), Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound));
     let unknown: Vec<String> = ids.iter().filter(is_unknown).cloned().collect();
@@ -96,7 +96,7 @@ async fn of_other_kinds(admin: &Admin, ids: &[String]) -> BTreeMap<String, Refus
     for kind in [Kind::Share, Kind::Streams] {
         for (id, _) in kind.members(admin, &unknown).await.into_iter().filter(|(_, members)| members.is_ok()) {
             let error = ErrorCode::GroupIdNotFound.into();
-            found.insert(id, Refusal { kafka: exception(&error), error });
+            found.insert(id, DeleteError { kafka: exception(&error), error });
         }
     }
     found
@@ -104,7 +104,7 @@ async fn of_other_kinds(admin: &Admin, ids: &[String]) -> BTreeMap<String, Refus
 
 /// Finds the groups that must not be deleted. DeleteGroups accepts groups of any kind, so Kafka's
 /// tools for share and streams groups check them first.
-async fn refusals(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<BTreeMap<String, Refusal>> {
+async fn undeletable(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<BTreeMap<String, DeleteError>> {
     let listed = admin.list_groups(&kind.filter()).await.map_err(thrown)?;
     if let Some((_, error)) = listed.errors.into_iter().next() {
         return Err(thrown(error));
@@ -129,7 +129,7 @@ async fn refusals(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<B
                 (ErrorCode::NonEmptyGroup, text)
             }
         };
-        Some((id.clone(), Refusal { error: code.into(), kafka }))
+        Some((id.clone(), DeleteError { error: code.into(), kafka }))
     };
     Ok(ids.iter().filter_map(refusal).collect_map())
 }
@@ -186,7 +186,7 @@ pub(crate) async fn preview(session: &mut Session, admin: &Admin, kind: Kind, id
             }
             Ok(members) => {
                 exit = Exit::FAILURE;
-                let failure = Failure::new(format!("group '{id}' could not be deleted")).advise(stop_members(members));
+                let failure = Failure::new(format!("group '{id}' could not be deleted")).advise(stop_members_hint(members));
                 session.report(&failure.into());
             }
             Err(error) => {

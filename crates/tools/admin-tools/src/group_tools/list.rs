@@ -5,7 +5,7 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception;
-use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, pad, print_json, text, widest};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, pad, print_json, text, widest};
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, GroupState, GroupType, ListGroupsFilter};
 use ottla_wire::internal::SharedSort;
@@ -80,7 +80,7 @@ pub(crate) fn state_tone(state: &str) -> Tone {
 }
 
 pub(crate) fn list_table(groups: &[GroupListing]) -> Table {
-    let mut table = Table::new([text("GROUP").cut(Cut::Middle), text("TYPE").optional(), text("STATE")]);
+    let mut table = Table::new([text("GROUP").cut(Elide::Middle), text("TYPE").optional(), text("STATE")]);
     for group in groups {
         let state = TableCell::toned(&group.state, state_tone(&group.state));
         table.row([group.group.as_str().into(), group.group_type.as_str().into(), state]);

@@ -103,14 +103,14 @@ fn counted<T>(described: Results<String, T>, members: impl Fn(&T) -> usize) -> R
 
 /// Converts a tool's result to an exit code. Compatibility mode prints a failure on standard output
 /// and exits with `exit`, as Kafka's tools do; otherwise the error is returned.
-pub(crate) fn conclude(session: &mut Session, kind: Kind, exit: Exit, result: anyhow::Result<Exit>) -> anyhow::Result<Exit> {
+pub(crate) fn to_exit_code(session: &mut Session, kind: Kind, exit: Exit, result: anyhow::Result<Exit>) -> anyhow::Result<Exit> {
     match result {
         Err(error) if error.is::<NotDeleted>() => {
             writeln!(session.out, "\nError: {error}")?;
             Ok(exit)
         }
         Err(error) if session.compat() && !is_usage_for_kafka(kind, &error) && !is_broken_pipe(&error) => {
-            let words = in_kafkas_words(&error);
+            let words = kafka_message(&error);
             writeln!(session.out, "\nError: Executing {} group command failed due to {words}", kind.noun())?;
             // This replaces Kafka's stack trace.
             session.report(&error);
@@ -129,7 +129,7 @@ fn is_usage_for_kafka(kind: Kind, error: &anyhow::Error) -> bool {
 }
 
 /// Returns the message of the exception that Kafka's tool would have caught.
-fn in_kafkas_words(error: &anyhow::Error) -> String {
+fn kafka_message(error: &anyhow::Error) -> String {
     let connect = error.downcast_ref::<ConnectError>();
     match connect.and_then(|connect| Some((connect.kafka_exception()?, connect.kafka_message()))) {
         Some((exception, message)) => format!("{exception}: {message}"),
@@ -160,7 +160,7 @@ pub(crate) async fn chosen_ids(options: &Options, admin: &Admin, kind: Kind) -> 
 }
 
 /// Returns advice for a group whose offsets cannot be changed while it has members.
-pub fn stop_members(members: usize) -> String {
+pub fn stop_members_hint(members: usize) -> String {
     match members {
         0 => "stop its members first".to_owned(),
         1 => "stop its member first".to_owned(),
@@ -173,7 +173,7 @@ pub fn stop_members(members: usize) -> String {
 pub(crate) async fn explain(admin: &Admin, kind: Kind, id: &str, error: ClientError) -> anyhow::Error {
     if error.is(ErrorCode::NonEmptyGroup) {
         let members = kind.members(admin, &[id.to_owned()]).await.remove(id).and_then(Result::ok).unwrap_or(0);
-        return Failure::new(format!("group '{id}' is not empty")).caused_by(&error).advise(stop_members(members)).into();
+        return Failure::new(format!("group '{id}' is not empty")).caused_by(&error).advise(stop_members_hint(members)).into();
     }
     if !error.is(ErrorCode::GroupIdNotFound) {
         return Failure::new(format!("group '{id}': {error}")).caused_by(&error).into();

@@ -48,7 +48,7 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
         let Some(mut fields) = fields(line, separator) else { return Err(malformed("a quote is not closed".to_owned())) };
         let cells = fields.len();
         while fields.pop_if(|field| field.is_empty()).is_some() {}
-        let fields: Vec<String> = fields.iter().map(|field| ottla_wire::common::inert::name_in_cell(field)).collect();
+        let fields: Vec<String> = fields.iter().map(|field| ottla_wire::common::escape::name_in_cell(field)).collect();
         if fields.is_empty() {
             continue;
         }
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_is_not_understood_refuses_the_file() {
+    fn one_invalid_row_rejects_the_file() {
         let cause = |text, groups: &[&str]| {
             let error = read(text, groups).unwrap_err();
             let place = format!("off.csv, line {}: not [GROUP,]TOPIC,PARTITION,OFFSET: ", text.lines().count());
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_tool_takes_what_is_missing_for_0() {
+    fn compat_mode_reads_missing_numbers_as_zero() {
         assert_eq!(shown(&parse_as_kafka("t,1\n\"u\",0,7\n", &["g"], "f").unwrap()), ["g t-1 0", "g u-0 7"]);
         assert_eq!(shown(&parse_as_kafka("a,t,0,5\nb,t,1,7", &["a", "b"], "f").unwrap()), ["a t-0 5", "b t-1 7"]);
         let error = parse_as_kafka("t,0,5\nt,x,5", &["g"], "plan.csv").unwrap_err();

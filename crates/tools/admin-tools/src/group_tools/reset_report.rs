@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use ottla_cli::args::Options;
-use ottla_cli::output::{Cut, Format, Table, TableCell, number, or_missing, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, number, or_missing, print_json, text};
 use ottla_cli::session::Session;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::Collect;
 
 use super::resets::{self, NewOffsets};
@@ -56,8 +56,8 @@ impl OldOffsets {
 
     fn table(&self, new: &Offsets) -> Table {
         let mut table = Table::new([
-            text("GROUP").cut(Cut::Middle),
-            text("TOPIC").cut(Cut::Middle),
+            text("GROUP").cut(Elide::Middle),
+            text("TOPIC").cut(Elide::Middle),
             number("PARTITION").or("PART"),
             number("OLD-OFFSET").or("OLD"),
             number("NEW-OFFSET").or("NEW"),

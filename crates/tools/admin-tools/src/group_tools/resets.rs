@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ottla_cli::output::{Cut, Table, TableCell, number, pad, text, widest};
-use ottla_wire::common::inert;
+use ottla_cli::output::{Elide, Table, TableCell, number, pad, text, widest};
+use ottla_wire::common::escape;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 
@@ -53,7 +53,7 @@ pub(crate) fn reset_csv(groups: &BTreeMap<String, NewOffsets>, single_group: boo
 
 /// Escapes a name as a CSV field that spreadsheets treat as text and `--from-file` reads back.
 fn field(name: &str) -> String {
-    let text = inert::cell(name);
+    let text = escape::cell(name);
     // Some spreadsheets split at semicolons, and `sep=` at the start of a file sets the separator.
     if text.contains([',', ';', '"', ' ', '=']) { quoted(&text) } else { text.into_owned() }
 }
@@ -97,7 +97,7 @@ pub(crate) fn reset_rows(groups: &BTreeMap<String, NewOffsets>) -> Vec<ResetRow<
 
 pub(crate) fn reset_table(groups: &BTreeMap<String, NewOffsets>) -> Table {
     let mut table =
-        Table::new([text("GROUP").cut(Cut::Middle), text("TOPIC").cut(Cut::Middle), number("PARTITION").or("PART"), number("NEW-OFFSET")]);
+        Table::new([text("GROUP").cut(Elide::Middle), text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), number("NEW-OFFSET")]);
     for row in reset_rows(groups) {
         table.row([TableCell::from(row.group), row.topic.into(), row.partition.into(), row.new_offset.into()]);
     }
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resets_are_kafkas_columns_or_csv() {
+    fn reset_columns_and_csv_match_kafka() {
         let offsets: NewOffsets = [(TopicPartition::new("t", 1), 5), (TopicPartition::new("t", 0), 3)].into();
         let groups: BTreeMap<String, NewOffsets> = [("g".to_owned(), offsets)].into();
         assert_eq!(

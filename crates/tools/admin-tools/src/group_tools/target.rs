@@ -164,7 +164,7 @@ impl Target {
 
 /// Returns an error if the offsets come from a file and one of its groups has failed, because a
 /// file is applied whole or not at all. `prepared` is the number of the other groups.
-pub(crate) fn check_whole(options: &Options, exit: Exit, prepared: usize) -> Result<(), Failure> {
+pub(crate) fn check_all_or_none(options: &Options, exit: Exit, prepared: usize) -> Result<(), Failure> {
     if options.has("from-file") && exit != Exit::SUCCESS && prepared > 0 {
         return Err(Failure::new("no offsets were changed").advise("to reset only some groups of the file, name them with --group"));
     }

@@ -37,7 +37,7 @@ fn replicas(quorum: &QuorumInfo) -> Result<Vec<(Role, &QuorumReplica)>, Failure>
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Replica {
+struct ReplicaJson {
     node_id: i32,
     directory_id: String,
     log_end_offset: i64,
@@ -51,7 +51,7 @@ pub(super) async fn replication(session: &mut Session, admin: &Admin, human_read
     let quorum = admin.describe_metadata_quorum().await?;
     let replicas = replicas(&quorum)?;
     let end = replicas[0].1.log_end_offset;
-    let rows = replicas.iter().map(|(status, it)| Replica {
+    let rows = replicas.iter().map(|(status, it)| ReplicaJson {
         node_id: it.replica_id,
         directory_id: it.replica_directory_id.to_string(),
         log_end_offset: it.log_end_offset,
@@ -60,7 +60,7 @@ pub(super) async fn replication(session: &mut Session, admin: &Admin, human_read
         last_caught_up_timestamp: it.last_caught_up_timestamp,
         status: *status,
     });
-    let rows: Vec<Replica> = rows.collect();
+    let rows: Vec<ReplicaJson> = rows.collect();
     match session.format() {
         Format::Json => print_json(session, &rows)?,
         Format::Plain => {
@@ -102,7 +102,7 @@ fn ago(now_ms: i64, ms: i64, what: &str, kafkas_way: bool) -> Result<String, Fai
     Ok(if ms > now_ms { format!("{} ms ahead", ms - now_ms) } else { format!("{} ms ago", now_ms - ms) })
 }
 
-fn table(rows: &[Replica], quorum: &QuorumInfo) -> Table {
+fn table(rows: &[ReplicaJson], quorum: &QuorumInfo) -> Table {
     let now_ms = SystemClock::new().now_ms();
     let mut table = Table::new([
         number("NODE"),
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_comes_first_and_the_last_voter_decides_on_the_lag() {
+    fn leader_is_first_and_slowest_voter_sets_max_lag() {
         let quorum = quorum();
         let roles: Vec<(Role, i32)> = replicas(&quorum).unwrap().iter().map(|(role, it)| (*role, it.replica_id)).collect();
         assert_eq!(roles, [(Role::Leader, 2), (Role::Follower, 1), (Role::Observer, 9)]);
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_ahead_is_no_reason_to_fail() {
+    fn tolerates_leader_clock_skew() {
         assert_eq!(ago(10, 4, "", true), Ok("6 ms ago".to_owned()));
         assert_eq!(ago(10, 14, "", false), Ok("4 ms ahead".to_owned()));
         assert!(ago(10, 14, "last fetch", true).is_err());

@@ -12,8 +12,8 @@ use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
 const HELD_FETCH_MS: i64 = 600;
 /// How often the quorum is described, and the pause in between. Together they exceed Kafka's default
 /// for `controller.quorum.fetch.timeout.ms`.
-const LOOKS: usize = 15;
-const PAUSE: Duration = Duration::from_millis(200);
+const MAX_POLLS: usize = 15;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits until a majority of `voters` has fetched from the leader since `quorum` was described. The
 /// error names those that have not. `change` is, for example, "removing controller 2".
@@ -28,13 +28,13 @@ pub(super) async fn require(
     let described_ms = replicas(quorum).filter_map(|replica| replica.last_fetch_timestamp).max().unwrap_or(0);
     let since_ms = described_ms.saturating_add(HELD_FETCH_MS);
     let watching = async {
-        let mut silent = silent_voters(quorum, voters, since_ms);
-        for _ in 0..LOOKS {
+        let mut silent = inactive_voters(quorum, voters, since_ms);
+        for _ in 0..MAX_POLLS {
             if has_majority(voters.len(), silent.len()) {
                 break;
             }
-            tokio::time::sleep(PAUSE).await;
-            silent = silent_voters(&admin.describe_metadata_quorum().await?, voters, since_ms);
+            tokio::time::sleep(POLL_INTERVAL).await;
+            silent = inactive_voters(&admin.describe_metadata_quorum().await?, voters, since_ms);
         }
         anyhow::Ok(silent)
     };
@@ -60,7 +60,7 @@ fn has_majority(voters: usize, silent: usize) -> bool {
 
 /// Returns the IDs of the `voters` that are not the leader and have not fetched after `since_ms`. A
 /// fetch with a different directory ID does not count.
-fn silent_voters(quorum: &QuorumInfo, voters: &[&QuorumReplica], since_ms: i64) -> Vec<i32> {
+fn inactive_voters(quorum: &QuorumInfo, voters: &[&QuorumReplica], since_ms: i64) -> Vec<i32> {
     let runs = |voter: &QuorumReplica| {
         let is_same = |it: &&QuorumReplica| (it.replica_id, it.replica_directory_id) == (voter.replica_id, voter.replica_directory_id);
         voter.replica_id == quorum.leader_id || replicas(quorum).filter(is_same).any(|it| it.last_fetch_timestamp > Some(since_ms))
@@ -84,7 +84,7 @@ mod tests {
         };
         let voters = vec![replica(1, 7, Some(0)), replica(2, 7, Some(101)), replica(3, 7, Some(100)), replica(4, 7, None)];
         let quorum = QuorumInfo { leader_id: 1, voters, observers: vec![replica(4, 8, Some(101))], ..QuorumInfo::default() };
-        assert_eq!(silent_voters(&quorum, &quorum.voters.iter().collect::<Vec<_>>(), 100), [3, 4]);
+        assert_eq!(inactive_voters(&quorum, &quorum.voters.iter().collect::<Vec<_>>(), 100), [3, 4]);
         assert_eq!(
             [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2)].map(|(voters, silent)| has_majority(voters, silent)),
             [true, false, true, false, true]

@@ -58,7 +58,7 @@ fn command() -> Command {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let command = COMMANDS.chosen(options)?;
-    options.one_kind_of_server()?;
+    options.check_bootstrap_flags()?;
     connect::require_servers_or(session, options, "one of the arguments --bootstrap-server --bootstrap-controller is required")?;
     if let Some(path) = options.last("command-config").filter(|path| session.compat() && !Path::new(path).exists()) {
         return Err(Failure::new(format!("Properties file {path} does not exists!")).into());

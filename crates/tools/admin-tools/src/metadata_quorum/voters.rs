@@ -28,11 +28,11 @@ struct Controller {
     listeners: Vec<QuorumListener>,
 }
 
-const NOT_OF_A_CONTROLLER: &str = "Is this a valid controller configuration file?";
+const WRONG_FILE_HINT: &str = "Is this a valid controller configuration file?";
 
 impl Controller {
     fn read(properties: &BTreeMap<String, String>) -> Result<Controller, Failure> {
-        let odd = |text: String| Failure::new(format!("{text} {NOT_OF_A_CONTROLLER}"));
+        let odd = |text: String| Failure::new(format!("{text} {WRONG_FILE_HINT}"));
         let id = properties.get("node.id").ok_or_else(|| odd("node.id not found in configuration file.".to_owned()))?;
         let id: i32 = id.trim().parse().map_err(|_| Failure::new(format!("For input string: \"{id}\"")))?;
         if id < 0 {
@@ -80,7 +80,7 @@ fn listeners(properties: &BTreeMap<String, String>) -> Result<Vec<QuorumListener
         }
     }
     let Some(names) = properties.get("controller.listener.names") else {
-        return Err(Failure::new(format!("controller.listener.names was not found. {NOT_OF_A_CONTROLLER}")));
+        return Err(Failure::new(format!("controller.listener.names was not found. {WRONG_FILE_HINT}")));
     };
     let mut found = Vec::new();
     for name in names.split(',').map(|name| name.trim().to_uppercase()) {
@@ -107,7 +107,7 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     let controller = Controller::read(&properties)?;
     let dry_run = options.has("dry-run");
     if dry_run && session.compat() {
-        return said(session, &controller, true);
+        return print_added(session, &controller, true);
     }
     // Most of these are controller properties, so do not warn about unknown client properties.
     let config = connect::admin_builder(session, options, properties)?.build().map_err(ConnectError::from)?;
@@ -119,7 +119,7 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
             let adding = admin.add_raft_voter(controller.id, controller.directory_id, &controller.listeners);
             session.with_progress("Adding the controller", adding).await?;
         }
-        said(session, &controller, dry_run)
+        print_added(session, &controller, dry_run)
     })
 }
 
@@ -152,7 +152,7 @@ async fn dynamic_quorum(admin: &Admin) -> anyhow::Result<QuorumInfo> {
     Ok(quorum)
 }
 
-fn said(session: &mut Session, controller: &Controller, dry_run: bool) -> anyhow::Result<Exit> {
+fn print_added(session: &mut Session, controller: &Controller, dry_run: bool) -> anyhow::Result<Exit> {
     let Controller { id, directory_id, .. } = controller;
     if session.format() == Format::Json {
         let addresses: Vec<String> = controller.listeners.iter().map(ToString::to_string).collect();
@@ -180,13 +180,13 @@ pub(super) fn remove(session: &mut Session, options: &Options, id: i32, director
     let directory_id: Uuid = directory.parse().map_err(malformed)?;
     let dry_run = options.has("dry-run");
     if dry_run && session.compat() {
-        return removed(session, id, directory_id, true, false);
+        return print_removed(session, id, directory_id, true, false);
     }
     connect::with_admin(session, options, "removeRaftVoter", async |session, admin| {
         if unregisters {
             require_controller_unregistration(admin).await?;
         }
-        if !session.compat() && !is_meant(session, admin, id, directory_id, options).await? {
+        if !session.compat() && !confirm_removal(session, admin, id, directory_id, options).await? {
             return Ok(Exit::FAILURE);
         }
         if !dry_run {
@@ -196,16 +196,16 @@ pub(super) fn remove(session: &mut Session, options: &Options, id: i32, director
             && !dry_run
             && let Err(error) = session.with_progress("Unregistering the controller", admin.unregister_controller(id)).await
         {
-            removed(session, id, directory_id, false, false)?;
+            print_removed(session, id, directory_id, false, false)?;
             let failure = Failure::new(format!("Failed to unregister controller {id}: {error}"));
             return Err(failure.advise(format!("run 'kafka-cluster unregister-controller --id {id}'")).into());
         }
-        removed(session, id, directory_id, dry_run, unregisters)
+        print_removed(session, id, directory_id, dry_run, unregisters)
     })
 }
 
 /// Checks that this voter exists and that a majority runs without it, then prompts the user.
-async fn is_meant(session: &mut Session, admin: &Admin, id: i32, directory_id: Uuid, options: &Options) -> anyhow::Result<bool> {
+async fn confirm_removal(session: &mut Session, admin: &Admin, id: i32, directory_id: Uuid, options: &Options) -> anyhow::Result<bool> {
     let quorum = dynamic_quorum(admin).await?;
     let voters = &quorum.voters;
     let ids = voters.iter().map(|voter| voter.replica_id.to_string()).collect::<Vec<_>>().join(", ");
@@ -235,7 +235,7 @@ async fn is_meant(session: &mut Session, admin: &Admin, id: i32, directory_id: U
     session.confirm(&format!("Remove controller {id}{leads} from the quorum of {ids}?"), false)
 }
 
-fn removed(session: &mut Session, id: i32, directory_id: Uuid, dry_run: bool, is_unregistered: bool) -> anyhow::Result<Exit> {
+fn print_removed(session: &mut Session, id: i32, directory_id: Uuid, dry_run: bool, is_unregistered: bool) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         let mut change = json!({"id": id, "nodeId": id, "directoryId": directory_id.to_string(), "change": "removed", "dryRun": dry_run});
         if is_unregistered {
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_is_what_its_files_say() {
+    fn reads_controller_from_its_config_files() {
         let directory = tempfile::tempdir().expect("a directory");
         std::fs::write(
             directory.path().join("meta.properties"),
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_file_lacks_is_named() {
+    fn error_names_the_missing_property() {
         let message = |lines: &[(&str, &str)]| Controller::read(&properties(lines)).expect_err("refused").to_string();
         assert_eq!(message(&[]), "node.id not found in configuration file. Is this a valid controller configuration file?");
         assert!(message(&[("node.id", "1"), ("process.roles", "broker")]).starts_with("process.roles did not contain 'controller'"));

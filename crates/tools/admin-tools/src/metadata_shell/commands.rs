@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use ottla_cli::output::printable;
 use ottla_log::metadata::image::MetadataImage;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
-use super::glob::{self, Found};
+use super::glob::{self, PathMatch};
 use super::tree::{Node, Tree};
 
 /// The definition of a shell command.
-struct Kind {
+struct CommandDef {
     name: &'static str,
     about: &'static str,
     operands: &'static str,
@@ -22,12 +22,12 @@ struct Kind {
     shell_only: bool,
 }
 
-const fn kind(name: &'static str, about: &'static str, operands: &'static str, count: (usize, usize), shell_only: bool) -> Kind {
-    Kind { name, about, operands, count, shell_only }
+const fn kind(name: &'static str, about: &'static str, operands: &'static str, count: (usize, usize), shell_only: bool) -> CommandDef {
+    CommandDef { name, about, operands, count, shell_only }
 }
 
 const MANY: usize = usize::MAX;
-static KINDS: [Kind; 10] = [
+static COMMANDS: [CommandDef; 10] = [
     kind("cat", "Show the contents of metadata files.", " targets [targets ...]", (1, MANY), false),
     kind("cd", "Set the current working directory.", " [target]", (0, 1), true),
     kind("exit", "Exit the metadata shell.", "", (0, 0), true),
@@ -41,7 +41,7 @@ static KINDS: [Kind; 10] = [
 ];
 
 /// Data that only an interactive shell has.
-pub(super) struct Surroundings<'a> {
+pub(super) struct ShellContext<'a> {
     /// All lines so far, including this one.
     pub(super) history: &'a [String],
     pub(super) width: Option<usize>,
@@ -66,10 +66,10 @@ impl Shell {
     }
 
     /// Runs a command and prints its result. Errors are part of the output, as in Kafka's shell.
-    pub(super) fn run(&mut self, words: &[String], shell: Option<&Surroundings<'_>>, out: &mut dyn Write) -> io::Result<()> {
+    pub(super) fn run(&mut self, words: &[String], shell: Option<&ShellContext<'_>>, out: &mut dyn Write) -> io::Result<()> {
         let words = &words[..words.iter().rposition(|word| !word.is_empty()).map_or(0, |last| last + 1)];
         let Some((first, operands)) = words.split_first() else { return Ok(()) };
-        let known: Vec<&Kind> = KINDS.iter().filter(|kind| shell.is_some() || !kind.shell_only).collect();
+        let known: Vec<&CommandDef> = COMMANDS.iter().filter(|kind| shell.is_some() || !kind.shell_only).collect();
         let Some(kind) = known.iter().find(|kind| kind.name == first) else {
             // A shortened name is not accepted, but the error suggests the full name.
             return match known.iter().filter(|kind| kind.name.starts_with(first.as_str())).collect::<Vec<_>>()[..] {
@@ -107,11 +107,11 @@ impl Shell {
     /// unescaped, so names with control characters are omitted.
     pub(super) fn completions(&self, path: &str) -> Vec<String> {
         let (before, last) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
-        let Some(Found { node, .. }) = glob::find(&self.tree, &self.directory, if before.is_empty() { "." } else { before }).pop() else {
+        let Some(PathMatch { node, .. }) = glob::find(&self.tree, &self.directory, if before.is_empty() { "." } else { before }).pop() else {
             return Vec::new();
         };
         let slash = |name: &str| if self.tree.child(&node, name).is_some_and(|child| child.is_directory()) { "/" } else { "" };
-        let names = self.tree.names(&node).into_iter().filter(|name| name.starts_with(last) && !name.contains(inert::is_obeyed));
+        let names = self.tree.names(&node).into_iter().filter(|name| name.starts_with(last) && !name.contains(escape::is_terminal_control));
         names.map(|name| format!("{before}{name}{}", slash(&name))).collect()
     }
 
@@ -121,7 +121,7 @@ impl Shell {
             if found.is_empty() {
                 writeln!(out, "cat: {target}: No such file or directory.")?;
             }
-            for Found { node, .. } in &found {
+            for PathMatch { node, .. } in &found {
                 match node {
                     Node::File(text) => writeln!(out, "{text}")?,
                     _ => writeln!(out, "cat: {target}: Is a directory")?,
@@ -152,7 +152,7 @@ impl Shell {
             if found.is_empty() {
                 writeln!(out, "find: {path}: no such file or directory.")?;
             }
-            for Found { node, .. } in &found {
+            for PathMatch { node, .. } in &found {
                 self.print_paths(path, node, out)?;
             }
         }
@@ -268,7 +268,7 @@ fn history(count: Option<&String>, lines: &[String], out: &mut dyn Write) -> io:
 }
 
 fn man(name: &str, out: &mut dyn Write) -> io::Result<()> {
-    match KINDS.iter().find(|kind| kind.name == name) {
+    match COMMANDS.iter().find(|kind| kind.name == name) {
         Some(kind) => writeln!(out, "{name}: {}\n\nusage: {name}{}", kind.about, kind.operands),
         None => writeln!(out, "man: unknown command {name}. Type help to get a list of commands."),
     }
@@ -276,12 +276,12 @@ fn man(name: &str, out: &mut dyn Write) -> io::Result<()> {
 
 fn help(out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "Welcome to the Apache Kafka metadata shell.\n")?;
-    KINDS.iter().try_for_each(|kind| writeln!(out, "  {:<9}{}", kind.name, kind.about))?;
+    COMMANDS.iter().try_for_each(|kind| writeln!(out, "  {:<9}{}", kind.name, kind.about))?;
     writeln!(out, "\nPaths may have wildcards: *, ? and {{a,b}}. 'man COMMAND' shows what a command takes.")
 }
 
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
-    KINDS.iter().map(|kind| kind.name)
+    COMMANDS.iter().map(|kind| kind.name)
 }
 
 #[cfg(test)]

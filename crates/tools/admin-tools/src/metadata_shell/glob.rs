@@ -7,12 +7,12 @@ use ottla_wire::common::pattern::Pattern;
 use super::tree::{Node, Tree};
 
 #[derive(Clone, Debug)]
-pub(super) struct Found {
+pub(super) struct PathMatch {
     pub(super) path: Vec<String>,
     pub(super) node: Node,
 }
 
-impl Found {
+impl PathMatch {
     pub(super) fn name(&self) -> &str {
         self.path.last().map_or("/", String::as_str)
     }
@@ -33,18 +33,18 @@ pub(super) fn components(directory: &str, path: &str) -> Vec<String> {
 }
 
 /// Returns all nodes that match a path, in order.
-pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<Found> {
-    let mut found = vec![Found { path: Vec::new(), node: Node::Root }];
+pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<PathMatch> {
+    let mut found = vec![PathMatch { path: Vec::new(), node: Node::Root }];
     for component in components(directory, path) {
         let pattern = expression(&component).and_then(|expression| Pattern::whole(&expression).ok());
-        let below = |parent: Found| {
+        let below = |parent: PathMatch| {
             let names = match &pattern {
                 None => vec![component.clone()],
                 Some(pattern) => tree.names(&parent.node).into_iter().filter(|name| pattern.is_match(name).unwrap_or(false)).collect(),
             };
             let child = |name: String| {
                 let node = tree.child(&parent.node, &name)?;
-                Some(Found { path: parent.path.iter().cloned().chain([name]).collect(), node })
+                Some(PathMatch { path: parent.path.iter().cloned().chain([name]).collect(), node })
             };
             names.into_iter().filter_map(child).collect::<Vec<_>>()
         };
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_is_seen_from_where_one_is() {
+    fn paths_resolve_against_the_current_directory() {
         assert_eq!(components("/image/topics", "../acls/./byId/"), ["image", "acls", "byId"]);
         assert_eq!(components("/image", "/local//version"), ["local", "version"]);
         assert!(components("/image", "../../..").is_empty());

@@ -4,7 +4,7 @@
 use ottla_cli::exit::{Failure, Usage};
 use serde_json::{Map, Value, json};
 
-use super::glob::{self, Found};
+use super::glob::{self, PathMatch};
 use super::tree::{Node, Tree};
 
 /// Returns the JSON result of one command. An invalid command is an error, not part of the result.
@@ -21,7 +21,7 @@ pub(super) fn result(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<Value>
         if found.is_empty() {
             return Err(Failure::new(format!("{path}: no such file or directory")).into());
         }
-        for Found { path, node } in found {
+        for PathMatch { path, node } in found {
             let path = format!("/{}", path.join("/"));
             match command.as_str() {
                 "find" => add_all(tree, &path, &node, &mut nodes),

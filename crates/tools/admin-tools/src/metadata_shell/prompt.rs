@@ -13,7 +13,7 @@ use rustyline::history::MemHistory;
 use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Editor, Helper};
 
-use super::commands::{self, Shell, Surroundings};
+use super::commands::{self, Shell, ShellContext};
 
 const PROMPT: &str = ">> ";
 
@@ -26,7 +26,7 @@ pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exi
         let config = Config::builder().completion_type(CompletionType::List).auto_add_history(true).build();
         let lines = MemHistory::with_config(&config);
         let mut editor = Editor::with_history(config, lines).context("cannot read from the terminal")?;
-        editor.set_helper(Some(Paths { shell }));
+        editor.set_helper(Some(PathCompleter { shell }));
         while editor.helper().is_some_and(|paths| !paths.shell.is_over) {
             let line = match editor.readline(PROMPT) {
                 Ok(line) => line,
@@ -55,8 +55,8 @@ fn take(session: &mut Session, shell: &mut Shell, history: &mut Vec<String>, lin
     if !words.is_empty() {
         history.push(line);
     }
-    let surroundings = Surroundings { history, width: session.width() };
-    shell.run(&words, Some(&surroundings), &mut session.out)?;
+    let context = ShellContext { history, width: session.width() };
+    shell.run(&words, Some(&context), &mut session.out)?;
     session.out.flush()
 }
 
@@ -83,11 +83,11 @@ fn words(line: &str) -> Vec<String> {
 }
 
 /// Completes commands and paths.
-struct Paths {
+struct PathCompleter {
     shell: Shell,
 }
 
-impl Completer for Paths {
+impl Completer for PathCompleter {
     type Candidate = String;
 
     fn complete(&self, line: &str, position: usize, _: &rustyline::Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
@@ -102,13 +102,13 @@ impl Completer for Paths {
     }
 }
 
-impl Hinter for Paths {
+impl Hinter for PathCompleter {
     type Hint = String;
 }
 
-impl Highlighter for Paths {}
-impl Validator for Paths {}
-impl Helper for Paths {}
+impl Highlighter for PathCompleter {}
+impl Validator for PathCompleter {}
+impl Helper for PathCompleter {}
 
 #[cfg(test)]
 mod tests {

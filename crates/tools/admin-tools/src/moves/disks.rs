@@ -13,7 +13,7 @@ use super::Sizes;
 use super::spread::{Broker, Brokers, State};
 
 /// Reported partition sizes are capped at this, so that sums cannot overflow.
-const LARGEST: i64 = 1 << 43;
+const MAX_SIZE: i64 = 1 << 43;
 
 /// The disk usage that the brokers report in DescribeLogDirs.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ impl Disks {
                     (State::Open, None)
                 }
                 Some(Ok(directories)) => {
-                    let intake = intake(&directories);
+                    let intake = capacity(&directories);
                     let held = disks.held.entry(broker.id).or_default();
                     for (partition, replica) in directories.into_values().flat_map(|directory| directory.replicas) {
                         let size = disks.sizes.entry(partition.clone()).or_default();
@@ -73,12 +73,12 @@ impl Disks {
 }
 
 pub fn counted_size(size: i64) -> u64 {
-    size.clamp(0, LARGEST).unsigned_abs()
+    size.clamp(0, MAX_SIZE).unsigned_abs()
 }
 
 /// Returns whether a broker with these directories accepts new replicas, and how many bytes.
 /// Brokers before Kafka 3.3 do not report their free space.
-fn intake(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option<u64>) {
+fn capacity(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option<u64>) {
     let is_cordoned = !directories.is_empty() && directories.values().all(|it| it.is_cordoned || it.error.is_some());
     // Directories on one volume report the same numbers, and the volume counts once.
     let mut volumes: BTreeMap<(i64, i64), (Volume, bool)> = BTreeMap::new();
@@ -110,11 +110,11 @@ mod tests {
             usable_bytes: Some(usable),
             is_cordoned,
         };
-        intake(&directories.iter().enumerate().map(|(at, it)| (format!("/{at}"), directory(it))).collect())
+        capacity(&directories.iter().enumerate().map(|(at, it)| (format!("/{at}"), directory(it))).collect())
     }
 
     #[test]
-    fn room_is_what_the_open_volumes_have_beyond_their_reserve() {
+    fn capacity_is_usable_free_space_minus_the_reserve() {
         assert_eq!(of(&[(100, 50, false), (100, 50, false), (200, 30, false), (100, 90, true)]), (State::Open, Some(65)));
         assert_eq!(of(&[(100, 4, false)]), (State::Full, Some(0)));
         assert_eq!(of(&[(100, 50, true)]), (State::Cordoned, Some(45)));
@@ -127,7 +127,7 @@ mod tests {
         let on_a_terabyte = |held, usable| {
             let replicas = [(TopicPartition::new("t", 0), ReplicaInfo { size: held, offset_lag: 0, is_future: false })].into();
             let (total_bytes, usable_bytes) = (Some(1000 * GIB), Some(usable));
-            intake(
+            capacity(
                 &[("/data".to_owned(), LogDirDescription { error: None, replicas, total_bytes, usable_bytes, is_cordoned: false })].into(),
             )
         };

@@ -35,7 +35,7 @@ pub(crate) fn ids(brokers: &[i32]) -> String {
 
 /// Returns the bytes per second that a flag gives as a number, or with a unit as in `10m`.
 pub(crate) fn rate(options: &Options, flag: &str) -> Result<Option<i64>, Usage> {
-    let Some(text) = options.value(flag)?.filter(|_| !options.is_worded_by_kafka()) else { return options.parsed(flag) };
+    let Some(text) = options.value(flag)?.filter(|_| !options.uses_kafka_errors()) else { return options.parsed(flag) };
     let bytes = units::bytes(&format!("--{flag}"), text).map_err(|failure| Usage(failure.to_string()))?;
     let wrong = |_| Usage(format!("--{flag} takes bytes per second, such as 500000, 500k or 10m, not '{text}'"));
     bytes.parse().map(Some).map_err(wrong)

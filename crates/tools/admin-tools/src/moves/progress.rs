@@ -27,7 +27,7 @@ pub(crate) struct Progress {
     shown_at: Option<Instant>,
     bar: Option<ProgressBar>,
     /// The last progress line printed, if there is no terminal for a bar.
-    told: String,
+    last_line: String,
 }
 
 impl Progress {
@@ -51,9 +51,9 @@ impl Progress {
             bar.set_length(total);
             bar.set_position(done);
             bar.set_message(text);
-        } else if self.told != text {
+        } else if self.last_line != text {
             session.warn(&text);
-            self.told = text;
+            self.last_line = text;
         }
         if moving == 0 {
             self.hide();

@@ -1,6 +1,6 @@
 //! Plans replica assignments for selected partitions with the `balance` crate.
 
-pub(crate) use ottla_balance::spread::{Broker, Brokers, State, Wish};
+pub(crate) use ottla_balance::spread::{Broker, Brokers, State, PlacementGoal};
 
 use ottla_cli::exit::Failure;
 
@@ -12,7 +12,7 @@ pub(crate) fn spread(
     others: &Assignment,
     sizes: &Sizes,
     brokers: &Brokers,
-    wish: Wish,
+    wish: PlacementGoal,
 ) -> Result<Assignment, Failure> {
     let planned = ottla_balance::spread::spread(partitions, others, sizes, brokers, wish);
     planned.map_err(|it| guard::too_few_brokers(&it.partition, it.count, it.usable, it.obstacle))

@@ -13,14 +13,14 @@ use tokio::time::{Instant, sleep};
 use super::summary::Move;
 
 /// How long to wait for a change to reach the controller or all brokers.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const PAUSE: Duration = Duration::from_millis(200);
 
 /// Starts the moves, and returns the rejected ones. A topic may have been deleted meanwhile.
 pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartition, ClientError> {
     let mut targets: BTreeMap<TopicPartition, Option<Vec<i32>>> =
         moves.iter().map(|it| (it.partition.clone(), Some(it.to.clone()))).collect_map();
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + PROPAGATION_TIMEOUT;
     // A plan based on stale metadata must not change a replication factor by accident.
     let mut allows_factor_change = false;
     loop {

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
-use ottla_cli::output::{Cut, Table, TableCell, number, text};
+use ottla_cli::output::{Elide, Table, TableCell, number, text};
 use ottla_cli::session::Session;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
@@ -75,7 +75,7 @@ impl Cost {
 
 /// A broker's load from the plan's partitions.
 #[derive(Clone, Copy, Debug, Default)]
-struct Share {
+struct BrokerLoad {
     bytes: u64,
     replicas: usize,
     leaders: usize,
@@ -83,8 +83,8 @@ struct Share {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Change {
-    before: Share,
-    after: Share,
+    before: BrokerLoad,
+    after: BrokerLoad,
     sent: u64,
     received: u64,
     new_replicas: usize,
@@ -148,7 +148,7 @@ impl Summary {
 
     pub(crate) fn moves_table(&self) -> Table {
         let mut table = Table::new([
-            text("TOPIC").cut(Cut::Middle),
+            text("TOPIC").cut(Elide::Middle),
             number("PARTITION").or("PART"),
             text("REPLICAS"),
             text("NEW-REPLICAS"),
@@ -206,7 +206,7 @@ impl Summary {
 
     /// `estimatedSeconds` is null without a throttle.
     pub(crate) fn json(&self) -> Value {
-        let share = |it: &Share| json!({"bytes": it.bytes, "replicas": it.replicas, "leaders": it.leaders});
+        let share = |it: &BrokerLoad| json!({"bytes": it.bytes, "replicas": it.replicas, "leaders": it.leaders});
         let broker = |(id, it): (&i32, &Change)| json!({"nodeId": id, "before": share(&it.before), "after": share(&it.after)});
         let one = |it: &Move| {
             let TopicPartition { topic, partition } = &it.partition;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_cli::brokers::Registered;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception;
-use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, text};
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, TopicPartitionReplica};
 use ottla_client::{ApiError, ClientError};
@@ -20,13 +20,13 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::plan::{self, LogDirs, Plan};
-use super::{Terse, message, say, throttles};
+use super::{TerseError, message, say, throttles};
 use crate::moves::disks::Disks;
 use crate::moves::summary::Summary;
 use crate::moves::{Assignment, guard, ids, stalls};
 
 /// The retry delay for a log directory move while the broker does not have the replica yet.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 const EXISTING: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a \
      new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by \
@@ -107,7 +107,7 @@ pub(super) async fn run(
     let under_way = admin.list_partition_reassignments(None).await.map_err(java_exception::awaited)?;
     if !execution.is_additional && !under_way.is_empty() {
         if session.compat() {
-            return Err(Terse::new(EXISTING, Vec::new()).into());
+            return Err(TerseError::new(EXISTING, Vec::new()).into());
         }
         let names = under_way.keys().take(5).map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let more = if under_way.len() > 5 { " and others" } else { "" };
@@ -179,9 +179,9 @@ pub(super) async fn run(
     if !failed.is_empty() {
         let lines: Vec<String> = failed.iter().map(|(partition, error)| format!("{partition}: {}", message(error))).collect();
         if session.compat() {
-            return Err(Terse::new("Error reassigning partition(s):", lines).into());
+            return Err(TerseError::new("Error reassigning partition(s):", lines).into());
         }
-        return Ok((half_done(session, &started, lines, execution), false));
+        return Ok((report_partial(session, &started, lines, execution), false));
     }
     let plural = if proposed.len() == 1 { "" } else { "s" };
     say(session, &format!("Successfully started partition reassignment{plural} for {}", started.join(",")))?;
@@ -192,7 +192,7 @@ pub(super) async fn run(
 }
 
 /// Reports which part of a plan was started if another part failed, and how to continue.
-fn half_done(session: &mut Session, started: &[String], failed: Vec<String>, execution: &Execution) -> Exit {
+fn report_partial(session: &mut Session, started: &[String], failed: Vec<String>, execution: &Execution) -> Exit {
     let mut exit = Exit::FAILURE;
     let count = failed.len();
     for line in failed {
@@ -282,17 +282,17 @@ pub(super) async fn move_log_dirs(session: &mut Session, admin: &Admin, mut pend
             let names: Vec<String> = pending.keys().map(|it| format!("{}-{}", it.topic_partition, it.broker_id)).collect();
             let text = format!("Timed out before log directory move{plural} could be started for: {}", names.join(","));
             if session.compat() {
-                return Err(Terse::new(text, Vec::new()).into());
+                return Err(TerseError::new(text, Vec::new()).into());
             }
             let advice = "the moves between brokers continue; run the plan again with --additional when --verify reports them complete";
             return Err(Failure::new(text).advise(advice).into());
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
 fn moves_table(current: &Assignment, proposed: &Assignment) -> Table {
-    let mut table = Table::new([text("TOPIC").cut(Cut::Middle), number("PARTITION").or("PART"), text("REPLICAS"), text("NEW-REPLICAS")]);
+    let mut table = Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), text("REPLICAS"), text("NEW-REPLICAS")]);
     for (partition, replicas) in proposed {
         let now = current.get(partition).map(Vec::as_slice).unwrap_or_default();
         if now != replicas.as_slice() {

@@ -23,7 +23,7 @@ use super::execute::{described, log_dirs};
 use super::options::Action;
 use super::plan::{self, LogDirs, Plan, read_brokers, read_topics};
 use crate::moves::disks::Disks;
-use crate::moves::spread::{Wish, spread};
+use crate::moves::spread::{PlacementGoal, spread};
 use crate::moves::summary::Summary;
 use crate::moves::{Assignment, guard};
 use crate::topic_partitions::Partitions;
@@ -140,13 +140,13 @@ impl Request {
         // To spread the selected partitions evenly, the load of other partitions does not count.
         let is_even = !self.to.is_empty();
         let others = if is_even { Assignment::new() } else { others };
-        let wish = Wish { replication_factor: self.replication_factor, is_even };
+        let wish = PlacementGoal { replication_factor: self.replication_factor, is_even };
         let proposed = spread(&current, &others, &disks.sizes, &brokers, wish)?;
         Ok((current, proposed, disks))
     }
 
     /// Returns a plan of the selected partitions' current replicas, or their targets if moving.
-    pub(super) async fn as_they_are(&self, session: &Session, admin: &Admin) -> anyhow::Result<Plan> {
+    pub(super) async fn current_plan(&self, session: &Session, admin: &Admin) -> anyhow::Result<Plan> {
         let (mut partitions, _) = self.partitions(session, admin).await?;
         for (partition, moving) in admin.list_partition_reassignments(None).await? {
             if let Some(replicas) = partitions.get_mut(&partition) {

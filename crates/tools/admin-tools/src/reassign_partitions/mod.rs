@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
-use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, text};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
@@ -41,25 +41,25 @@ const TIMEOUT_MS: u64 = 10_000;
 
 /// A failure that Kafka's tool prints without `Error:` in front.
 #[derive(Debug)]
-struct Terse {
+struct TerseError {
     text: String,
     lines: Vec<String>,
 }
 
-impl Terse {
-    fn new(text: impl Into<String>, lines: Vec<String>) -> Terse {
-        Terse { text: text.into(), lines }
+impl TerseError {
+    fn new(text: impl Into<String>, lines: Vec<String>) -> TerseError {
+        TerseError { text: text.into(), lines }
     }
 }
 
-impl fmt::Display for Terse {
+impl fmt::Display for TerseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)?;
         self.lines.iter().try_for_each(|line| write!(f, "\n{line}"))
     }
 }
 
-impl std::error::Error for Terse {}
+impl std::error::Error for TerseError {}
 
 /// Returns the message of an error without the name of its exception.
 fn message(error: &ClientError) -> String {
@@ -87,9 +87,9 @@ struct Cancel {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = options::check(session, options)?;
-    match work(session, options, action) {
+    match run_action(session, options, action) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
-            match error.downcast_ref::<Terse>() {
+            match error.downcast_ref::<TerseError>() {
                 Some(terse) => writeln!(session.out, "{terse}")?,
                 None => writeln!(session.out, "Error: {}", java_exception::message(&error))?,
             }
@@ -101,11 +101,11 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 }
 
-fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Result<Exit> {
+fn run_action(session: &mut Session, options: &Options, action: Action) -> anyhow::Result<Exit> {
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
     // Only these two actions have the flag in Kafka.
     if !matches!(action, Action::Execute | Action::Cancel) {
-        session.limit_waits(options.parsed("timeout")?.map(Duration::from_millis));
+        session.set_wait_limit(options.parsed("timeout")?.map(Duration::from_millis));
     }
     let preserve_throttles = options.has("preserve-throttles");
     let execution = Execution {
@@ -115,7 +115,7 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
         timeout_ms,
         allows_factor_change: !options.has("disallow-replication-factor-change"),
         is_dry_run: options.has("dry-run"),
-        is_by_flags: options::PLANNING.iter().any(|flag| options.has(flag)),
+        is_by_flags: options::PLAN_FLAGS.iter().any(|flag| options.has(flag)),
     };
     let watch = watch_interval(options)?;
     let file = match options.value("reassignment-json-file")? {
@@ -127,7 +127,7 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
     runtime()?.block_on(async {
         let call = if action == Action::Generate { "listNodes" } else { "listPartitionReassignments" };
         let admin = connect::admin(session, &config, call).await?;
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         if action == Action::List {
             return list(session, &admin).await;
         }
@@ -140,7 +140,7 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
                 let (_, proposed, disks) = request.proposal(session, &admin).await?;
                 (Plan::of(proposed), Some(disks))
             }
-            None => (request.as_they_are(session, &admin).await?, None),
+            None => (request.current_plan(session, &admin).await?, None),
         };
         match action {
             Action::Cancel => {
@@ -148,11 +148,11 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
                 verify::cancel(session, &admin, &plan, &cancel).await
             }
             Action::Execute => match (execute::run(session, &admin, &plan, &execution, disks).await?, watch) {
-                ((_, true), Some(every)) => followed(session, &admin, &plan, every, false).await,
+                ((_, true), Some(every)) => watch_and_verify(session, &admin, &plan, every, false).await,
                 ((exit, _), _) => Ok(exit),
             },
             _ => match watch {
-                Some(every) => followed(session, &admin, &plan, every, preserve_throttles).await,
+                Some(every) => watch_and_verify(session, &admin, &plan, every, preserve_throttles).await,
                 None => verify::run(session, &admin, &plan, preserve_throttles).await,
             },
         }
@@ -160,7 +160,7 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
 }
 
 /// Follows the moves until they end, and then verifies them, which removes the throttles.
-async fn followed(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration, preserve_throttles: bool) -> anyhow::Result<Exit> {
+async fn watch_and_verify(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration, preserve_throttles: bool) -> anyhow::Result<Exit> {
     match watch::follow(session, admin, plan, every).await? {
         Exit::SUCCESS => verify::run(session, admin, plan, preserve_throttles).await,
         interrupted => Ok(interrupted),
@@ -196,7 +196,7 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
         }
         Format::Table if !moving.is_empty() => {
             let mut table = Table::new([
-                text("TOPIC").cut(Cut::Middle),
+                text("TOPIC").cut(Elide::Middle),
                 number("PARTITION").or("PART"),
                 text("REPLICAS"),
                 text("ADDING"),

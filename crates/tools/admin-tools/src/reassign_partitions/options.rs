@@ -87,7 +87,7 @@ const ACTIONS: [(&str, Action); 5] = [
 ];
 
 /// The options of Kafka's tool, in its order.
-const KAFKAS: [&str; 13] = [
+const KAFKA_FLAGS: [&str; 13] = [
     "bootstrap-server",
     "command-config",
     "reassignment-json-file",
@@ -104,7 +104,7 @@ const KAFKAS: [&str; 13] = [
 ];
 
 /// The options that describe the moves without a file.
-pub(super) const PLANNING: [&str; 4] = ["topic", "to-brokers", "remove-broker", "replication-factor"];
+pub(super) const PLAN_FLAGS: [&str; 4] = ["topic", "to-brokers", "remove-broker", "replication-factor"];
 
 impl Action {
     fn required(self) -> &'static [&'static str] {
@@ -152,14 +152,14 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
     if !options.has("bootstrap-controller") && !connect::has_servers(session, options) {
         return Err(Usage::new("Please specify either --bootstrap-server or --bootstrap-controller"));
     }
-    let by_flags = !session.compat() && PLANNING.iter().any(|flag| options.has(flag));
+    let by_flags = !session.compat() && PLAN_FLAGS.iter().any(|flag| options.has(flag));
     if by_flags {
         for file in ["reassignment-json-file", "topics-to-move-json-file", "broker-list"] {
-            for flag in PLANNING {
+            for flag in PLAN_FLAGS {
                 options.conflict(file, &[flag])?;
             }
         }
-        let says_where = PLANNING[1..].iter().any(|flag| options.has(flag));
+        let says_where = PLAN_FLAGS[1..].iter().any(|flag| options.has(flag));
         if matches!(action, Action::Generate | Action::Execute) && !says_where {
             return Err(Usage::new("--topic needs a target: --to-brokers, --remove-broker or --replication-factor"));
         }
@@ -182,8 +182,8 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
         let known = action.permitted().contains(&option) || action.required().contains(&option);
         known || ["bootstrap-server", "command-config"].contains(&option) || (!session.compat() && action.ours().contains(&option))
     };
-    let others = PLANNING.iter().chain(&["watch", "dry-run"]);
-    if let Some(option) = KAFKAS.iter().chain(others).find(|option| options.has(option) && !allowed(option)) {
+    let others = PLAN_FLAGS.iter().chain(&["watch", "dry-run"]);
+    if let Some(option) = KAFKA_FLAGS.iter().chain(others).find(|option| options.has(option) && !allowed(option)) {
         return Err(options.mistake(
             format!("Option \"[{option}]\" can't be used with action \"[{name}]\""),
             format!("--{option} cannot be used with --{name}"),

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_can_be_read() {
+    fn plan_json_round_trips() {
         let text = r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any","/d"]}]}"#;
         let plan = parse(text, false).unwrap();
         assert_eq!(document(&plan.checked().unwrap(), &plan.log_dirs).to_string(), text);
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_there_once_and_on_different_brokers() {
+    fn duplicate_partitions_and_replicas_are_rejected() {
         let checked = |text: &str| parse(text, false).unwrap().checked().unwrap_err().message;
         assert_eq!(checked("{}"), "Partition reassignment list cannot be empty");
         let entry = |replicas: &str| format!(r#"{{"topic":"t","partition":0,"replicas":{replicas}}}"#);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn each_replica_has_a_directory_or_none_has() {
+    fn log_dirs_must_match_the_replica_count() {
         let text = r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any"]}]}"#;
         assert_eq!(
             parse(text, true).unwrap_err(),
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_are_listed_once() {
+    fn duplicate_brokers_are_rejected() {
         assert_eq!(read_brokers("broker-list", "1, 2", false), Ok(vec![1, 2]));
         assert_eq!(read_brokers("broker-list", "1,x", true).unwrap_err().message, "For input string: \"x\"");
         assert_eq!(read_brokers("broker-list", "1,2,1", false).unwrap_err().message, "Broker list contains duplicate entries: [1]");

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn throttled_are_the_sources_and_the_new_replicas() {
+    fn throttles_source_and_new_replicas() {
         let partition = |number| TopicPartition::new("t", number);
         let under_way = PartitionReassignment { replicas: vec![1, 2, 3], adding_replicas: vec![3], removing_replicas: vec![1] };
         let under_way = BTreeMap::from([(partition(0), under_way)]);

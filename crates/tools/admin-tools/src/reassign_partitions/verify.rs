@@ -9,7 +9,7 @@ use std::io::Write;
 use ottla_cli::brokers::{Registered, down};
 use ottla_cli::exit::Exit;
 use ottla_cli::java_exception;
-use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, TopicPartitionReplica};
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -18,7 +18,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use super::plan::{LogDirs, Plan};
-use super::{Terse, say, throttles};
+use super::{TerseError, say, throttles};
 use crate::group_tools::partitions::check_existence;
 use crate::moves::{guard, ids};
 
@@ -198,7 +198,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
         }
         Format::Table => {
             let mut table = Table::new([
-                text("TOPIC").cut(Cut::Middle),
+                text("TOPIC").cut(Elide::Middle),
                 number("PARTITION").or("PART"),
                 text("REPLICAS"),
                 text("TARGET"),
@@ -282,7 +282,7 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
             .collect();
         if !failed.is_empty() {
             let text = format!("Error cancelling partition reassignment{} for:", plural(failed.len()));
-            return Err(Terse::new(text, failed).into());
+            return Err(TerseError::new(text, failed).into());
         }
         say(session, &format!("Successfully cancelled partition reassignment{} for: {names}", plural(moving.len())))?;
     }

@@ -30,7 +30,7 @@ pub(super) async fn follow(session: &mut Session, admin: &Admin, plan: &Plan, ev
 pub(super) async fn until_done(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration) -> anyhow::Result<()> {
     let mut progress = Progress::of(plan.partitions.len());
     loop {
-        let (moving, copies) = look(admin, plan).await?;
+        let (moving, copies) = poll_progress(admin, plan).await?;
         progress.show(session, moving, copies);
         if moving == 0 {
             return Ok(());
@@ -40,7 +40,7 @@ pub(super) async fn until_done(session: &mut Session, admin: &Admin, plan: &Plan
 }
 
 /// Returns the number of moving partitions, and how much of each new replica was copied.
-async fn look(admin: &Admin, plan: &Plan) -> anyhow::Result<(usize, BTreeMap<TopicPartitionReplica, Copied>)> {
+async fn poll_progress(admin: &Admin, plan: &Plan) -> anyhow::Result<(usize, BTreeMap<TopicPartitionReplica, Copied>)> {
     let partitions: Vec<TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition.clone()).collect();
     let moving = admin.list_partition_reassignments(Some(&partitions)).await?;
     let directories = log_dir_states(admin, &plan.log_dirs).await?;

@@ -11,22 +11,22 @@ use ottla_wire::protocol::batch::{BatchHeader, Batches};
 
 /// A difference between two replicas, with the message of Kafka's tool.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Finding {
+pub(super) enum Mismatch {
     /// The batches end at different offsets, so the replicas cannot be compared any further.
     Offset(String),
     Checksum(String),
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Finding::Offset(text) | Finding::Checksum(text)) = self;
+        let (Mismatch::Offset(text) | Mismatch::Checksum(text)) = self;
         f.write_str(text)
     }
 }
 
 /// Compares the replicas batch by batch, up to the lowest high watermark. Returns the offset after
 /// the last batch that all replicas have, if there is one.
-pub(super) fn compare(partition: &TopicPartition, replies: &BTreeMap<i32, ReplicaRecords>) -> (Option<i64>, Vec<Finding>) {
+pub(super) fn compare(partition: &TopicPartition, replies: &BTreeMap<i32, ReplicaRecords>) -> (Option<i64>, Vec<Mismatch>) {
     let mut batches: Vec<(i32, i64, Batches)> =
         replies.iter().map(|(broker, reply)| (*broker, reply.high_watermark, Batches::new(&reply.records))).collect();
     let mut next_offset = None;
@@ -46,14 +46,14 @@ pub(super) fn compare(partition: &TopicPartition, replies: &BTreeMap<i32, Replic
             };
             let (offset, checksum) = (header.last_offset(), header.crc);
             if expected.last_offset() != offset {
-                findings.push(Finding::Offset(format!(
+                findings.push(Mismatch::Offset(format!(
                     "partition {partition}: replica {other}'s offset {} doesn't match replica {broker}'s offset {offset}",
                     expected.last_offset()
                 )));
                 return (next_offset, findings);
             }
             if expected.crc != checksum {
-                findings.push(Finding::Checksum(format!(
+                findings.push(Mismatch::Checksum(format!(
                     "partition {partition} has unmatched checksum at offset {offset}; replica {other}'s checksum {}; replica {broker}'s \
                      checksum {checksum}",
                     expected.crc
@@ -92,14 +92,14 @@ mod tests {
     }
 
     #[test]
-    fn replicas_are_compared_as_far_as_all_have_them() {
+    fn compares_only_batches_that_all_replicas_have() {
         assert_eq!(compared(reply(3, &["a", "b", "c"]), reply(2, &["a", "b"])), (Some(2), vec![]));
         assert_eq!(compared(reply(3, &["a", "b", "c"]), reply(1, &["a", "b", "c"])), (Some(1), vec![]));
         assert_eq!(compared(reply(3, &["a"]), reply(0, &[])), (None, vec![]));
     }
 
     #[test]
-    fn a_difference_is_named() {
+    fn mismatch_is_reported() {
         let (next, findings) = compared(reply(3, &["a", "b", "c"]), reply(3, &["a", "B", "c"]));
         assert_eq!((next, findings.len()), (Some(3), 1));
         assert!(findings[0].starts_with("partition t-0 has unmatched checksum at offset 1; replica 1's checksum "), "{findings:?}");

@@ -34,7 +34,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use compare::{Finding, compare};
+use compare::{Mismatch, compare};
 
 pub const TOOL: Tool = Tool { name: "kafka-replica-verification", parser: Parser::Jopt, command, run };
 
@@ -87,7 +87,7 @@ impl Request {
             Some("-2") => OffsetSpec::Earliest,
             Some(text) => match text.parse::<i64>() {
                 Ok(timestamp) => {
-                    if let Some(doubt) = time::other_unit(text).filter(|_| !session.compat()) {
+                    if let Some(doubt) = time::wrong_unit_hint(text).filter(|_| !session.compat()) {
                         session.warn(doubt);
                     }
                     OffsetSpec::Timestamp(timestamp)
@@ -113,7 +113,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         options.require("broker-list")?;
     }
     connect::check_addresses(session, options, "broker-list")?;
-    match work(session, options) {
+    match execute(session, options) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => Err(java_exception::caught(&error)),
         other => other,
     }
@@ -131,13 +131,13 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
     Ok(builder.build().map_err(connect::ConnectError::from)?)
 }
 
-fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
     let config = config(session, options)?;
     runtime()?.block_on(async {
         let admin = connect::admin(session, &config, "listTopics").await?;
         let mut signals = Signals::listen()?;
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         let replicas = replicas(session, &admin, &request).await?;
         if replicas.is_empty() {
             return Ok(Exit::FAILURE);
@@ -212,7 +212,7 @@ fn now() -> String {
 }
 
 /// Prints one line of the result: the text after the time, or the event as JSON.
-fn tell(session: &mut Session, text: &str, mut event: Value) -> std::io::Result<()> {
+fn print_event(session: &mut Session, text: &str, mut event: Value) -> std::io::Result<()> {
     if session.format() == Format::Json {
         event["timestamp"] = SystemClock::new().now_ms().into();
         writeln!(session.out, "{event}")?;
@@ -224,12 +224,12 @@ fn tell(session: &mut Session, text: &str, mut event: Value) -> std::io::Result<
 
 /// The brokers whose replicas are left out because they are down.
 #[derive(Default)]
-struct Absent {
+struct OfflineBrokers {
     brokers: BTreeSet<i32>,
     was_any: bool,
 }
 
-impl Absent {
+impl OfflineBrokers {
     /// Refreshes the offline brokers, and reports each one that is newly offline.
     async fn update(&mut self, session: &mut Session, admin: &Admin, replicas: &BTreeMap<TopicPartition, Vec<i32>>) {
         if session.compat() {
@@ -256,7 +256,7 @@ impl Absent {
 }
 
 async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &BTreeMap<TopicPartition, Vec<i32>>) -> anyhow::Result<Exit> {
-    let mut absent = Absent::default();
+    let mut absent = OfflineBrokers::default();
     absent.update(session, admin, all).await;
     let mut replicas = absent.without(all);
     if replicas.is_empty() {
@@ -264,7 +264,7 @@ async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &B
     }
     let mut positions = offsets(admin, &replicas, request.since).await?;
     let ends = if request.exit_at_end { offsets(admin, &replicas, OffsetSpec::Latest).await? } else { BTreeMap::new() };
-    tell(session, "verification process is started", json!({"event": "started", "partitions": replicas.len()}))?;
+    print_event(session, "verification process is started", json!({"event": "started", "partitions": replicas.len()}))?;
     let mut exit = Exit::SUCCESS;
     let mut reported = Instant::now();
     let mut told = BTreeSet::new();
@@ -272,7 +272,7 @@ async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &B
         let mut answers = fetch(admin, request, &replicas, &positions, &ends).await;
         let has_failures = answers.values().flat_map(BTreeMap::values).any(Result::is_err);
         let mut lag = (-1, None, -1);
-        let mut has_news = false;
+        let mut has_changes = false;
         for (partition, brokers) in &replicas {
             let mut replies: BTreeMap<i32, ReplicaRecords> = BTreeMap::new();
             for broker in brokers {
@@ -291,19 +291,19 @@ async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &B
             // If a replica is missing, there is nothing to compare it with.
             if replies.len() == brokers.len() {
                 let (next, findings) = compare(partition, &replies);
-                has_news |= next.is_some_and(|next| next > *position);
+                has_changes |= next.is_some_and(|next| next > *position);
                 *position = next.unwrap_or(*position);
                 for finding in findings {
                     let (text, topic) = (finding.to_string(), &partition.topic);
-                    tell(
+                    print_event(
                         session,
                         &text,
                         json!({"event": "difference", "topic": topic, "partition": partition.partition, "message": text}),
                     )?;
                     match finding {
-                        Finding::Offset(_) => return Ok(Exit::FAILURE),
-                        Finding::Checksum(_) if !session.compat() => exit = Exit::FAILURE,
-                        Finding::Checksum(_) => {}
+                        Mismatch::Offset(_) => return Ok(Exit::FAILURE),
+                        Mismatch::Checksum(_) if !session.compat() => exit = Exit::FAILURE,
+                        Mismatch::Checksum(_) => {}
                     }
                 }
             }
@@ -320,10 +320,10 @@ async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &B
             let (topic, number) = (partition.map(|it| &it.topic), partition.map(|it| it.partition));
             let event =
                 json!({"event": "lag", "maxLag": behind, "topic": topic, "partition": number, "offset": offset, "partitions": count});
-            tell(session, &format!("max lag is {behind} for partition {name} at offset {offset} among {count} partitions"), event)?;
+            print_event(session, &format!("max lag is {behind} for partition {name} at offset {offset} among {count} partitions"), event)?;
             reported = Instant::now();
         }
-        if is_at_end || (request.exit_at_end && !told.is_empty() && !has_news) {
+        if is_at_end || (request.exit_at_end && !told.is_empty() && !has_changes) {
             return Ok(if absent.was_any { Exit::FAILURE } else { exit });
         }
         if !request.exit_at_end && (has_failures || is_due) {
@@ -334,7 +334,7 @@ async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &B
             returned.retain(|partition, _| !positions.contains_key(partition));
             positions.extend(offsets(admin, &returned, request.since).await?);
         }
-        if !has_news {
+        if !has_changes {
             tokio::time::sleep(PAUSE).await;
         }
     }

@@ -14,12 +14,12 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use serde_json::json;
 
-use super::{MARK, Mark};
+use super::{MARKER_VAR, ServerMarker};
 use crate::java_class;
 
 /// How long to wait for readiness. A slower server keeps starting in the background.
-const PATIENCE: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(50);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Describes how to start one kind of server.
 pub(super) struct Daemon {
@@ -34,7 +34,7 @@ pub(super) struct Daemon {
 }
 
 /// A server that was started in the background.
-pub(super) struct Left {
+pub(super) struct Spawned {
     pub(super) process: u32,
     pub(super) log: PathBuf,
     pub(super) is_ready: bool,
@@ -45,10 +45,10 @@ impl Daemon {
     /// subcommand, and `tool` is the name of the calling tool.
     pub(super) fn start(&self, session: &mut Session, tool: &str, options: &Options, arguments: Vec<&str>) -> anyhow::Result<Exit> {
         let program = ottla_wire::internal::process::program().context("cannot find this program")?;
-        let (mut words, mark) = ([vec![self.command], arguments].concat(), Mark::default());
-        let class = java_class::words(tool, options.stray().first().map(String::as_str));
+        let (mut words, mark) = ([vec![self.command], arguments].concat(), ServerMarker::default());
+        let class = java_class::class_args(tool, options.stray().first().map(String::as_str));
         if options.has("daemon") {
-            let Some(left) = self.leave_running(session, &program, &[words, class].concat(), &mark)? else { return Ok(Exit::SUCCESS) };
+            let Some(left) = self.spawn_daemon(session, &program, &[words, class].concat(), &mark)? else { return Ok(Exit::SUCCESS) };
             if session.format() == Format::Json {
                 print_json(session, &json!({"process": left.process, "log": left.log.display().to_string(), "ready": left.is_ready}))?;
             }
@@ -57,7 +57,7 @@ impl Daemon {
         if options.has("output") && session.format() == Format::Json {
             words.extend(["--log-format", "json"]);
         }
-        let error = process::Command::new(&program).arg0("ottla").args(words).args(class).env(MARK, mark.text()).exec();
+        let error = process::Command::new(&program).arg0("ottla").args(words).args(class).env(MARKER_VAR, mark.text()).exec();
         Err(error).with_context(|| format!("cannot run the {}", self.noun))
     }
 
@@ -74,7 +74,7 @@ impl Daemon {
     }
 
     /// Starts the server, and waits until it is ready. Returns `None` if it must not wait.
-    pub(super) fn leave_running(&self, session: &mut Session, program: &Path, words: &[&str], mark: &Mark) -> anyhow::Result<Option<Left>> {
+    pub(super) fn spawn_daemon(&self, session: &mut Session, program: &Path, words: &[&str], mark: &ServerMarker) -> anyhow::Result<Option<Spawned>> {
         let (noun, path) = (self.noun, self.output_file(session)?);
         let cannot_write = || format!("cannot write {}", path.display());
         let mut output = OpenOptions::new().create(true).append(true).read(true).open(&path).with_context(cannot_write)?;
@@ -84,7 +84,7 @@ impl Daemon {
         let mut child = if cfg!(target_os = "macos") { nohup_by_shell() } else { process::Command::new("nohup") }
             .arg(program)
             .args(words)
-            .env(MARK, mark.text())
+            .env(MARKER_VAR, mark.text())
             .stdin(Stdio::null())
             .stdout(copy()?)
             .stderr(copy()?)
@@ -106,18 +106,18 @@ impl Daemon {
                         path.display()
                     ));
                 }
-                return Ok(Some(Left { process: child.id(), log: path, is_ready: true }));
+                return Ok(Some(Spawned { process: child.id(), log: path, is_ready: true }));
             }
             if child.try_wait().with_context(|| format!("cannot wait for the {noun}"))?.is_some() {
                 let last = printed.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it printed nothing");
                 let reason = last.strip_prefix(&format!("ottla {}: ", self.command)).unwrap_or(last);
                 return Err(Failure::new(format!("the {noun} has ended: {reason}")).advise(format!("see {}", path.display())).into());
             }
-            if began.elapsed() >= session.wait_limit().unwrap_or(PATIENCE) {
+            if began.elapsed() >= session.wait_limit().unwrap_or(READY_TIMEOUT) {
                 session.warn(format_args!("the {noun}, process {}, is still starting; its log is {}", child.id(), path.display()));
-                return Ok(Some(Left { process: child.id(), log: path, is_ready: false }));
+                return Ok(Some(Spawned { process: child.id(), log: path, is_ready: false }));
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shell_makes_a_program_ignore_the_hang_up_and_passes_its_words_on() {
+    fn shell_nohup_ignores_sighup_and_forwards_arguments() {
         let output = nohup_by_shell().args(["sh", "-c", r#"kill -HUP $$; printf '<%s>' "$@""#, "sh", "a b", "$c"]).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stdout), "<a b><$c>");
     }

@@ -20,24 +20,24 @@ pub use sql::{KSQL, KSQL_START, KSQL_STOP, KSQL_TEST_RUNNER, RUN_KSQL_TEST};
 pub use start::TOOL as START;
 pub use stop::TOOL as STOP;
 
-/// The variable that marks a broker. Its value is a [`Mark`].
-const MARK: &str = "OTTLA_SERVER_START";
+/// The variable that marks a broker. Its value is a [`ServerMarker`].
+const MARKER_VAR: &str = "OTTLA_SERVER_START";
 
 /// Identifies the node that a marked process runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Mark {
+struct ServerMarker {
     node_id: String,
     /// The roles as in `process.roles`.
     roles: Vec<String>,
 }
 
-impl Mark {
+impl ServerMarker {
     fn text(&self) -> String {
         format!("{}:{}", self.node_id, self.roles.join(","))
     }
 
-    fn parse(text: &str) -> Mark {
+    fn parse(text: &str) -> ServerMarker {
         let (node_id, roles) = text.split_once(':').unwrap_or((text, ""));
-        Mark { node_id: node_id.to_owned(), roles: roles.split(',').map(str::to_owned).collect() }
+        ServerMarker { node_id: node_id.to_owned(), roles: roles.split(',').map(str::to_owned).collect() }
     }
 }

@@ -7,11 +7,11 @@ use std::process::Command;
 use ottla_cli::exit::Failure;
 use rustix::process::Pid;
 
-use super::{MARK, Mark};
+use super::{MARKER_VAR, ServerMarker};
 
 /// Returns the marked processes of an `ottla` subcommand that this user can see. The subcommand is
 /// checked because a server's child processes inherit the marker variable.
-pub(super) fn running(command: &str) -> anyhow::Result<Vec<(Pid, Mark)>> {
+pub(super) fn running(command: &str) -> anyhow::Result<Vec<(Pid, ServerMarker)>> {
     if let Ok(processes) = fs::read_dir("/proc") {
         return Ok(processes.filter_map(|entry| marked(&entry.ok()?, command)).collect());
     }
@@ -21,18 +21,18 @@ pub(super) fn running(command: &str) -> anyhow::Result<Vec<(Pid, Mark)>> {
     })
 }
 
-fn marked(entry: &fs::DirEntry, command: &str) -> Option<(Pid, Mark)> {
+fn marked(entry: &fs::DirEntry, command: &str) -> Option<(Pid, ServerMarker)> {
     let process = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
     let words = fs::read(entry.path().join("cmdline")).ok()?;
     let is_server = words.split(|byte| *byte == 0).nth(1) == Some(command.as_bytes());
     let environment = fs::read(entry.path().join("environ")).ok()?;
-    let value = environment.split(|byte| *byte == 0).find_map(|variable| variable.strip_prefix(MARK.as_bytes())?.strip_prefix(b"="))?;
-    is_server.then(|| (process, Mark::parse(&String::from_utf8_lossy(value))))
+    let value = environment.split(|byte| *byte == 0).find_map(|variable| variable.strip_prefix(MARKER_VAR.as_bytes())?.strip_prefix(b"="))?;
+    is_server.then(|| (process, ServerMarker::parse(&String::from_utf8_lossy(value))))
 }
 
 /// Returns `None` if `ps` fails. It prints arguments and variables in one line, so only a second
 /// call shows where the arguments end.
-fn listed_by_ps(command: &str) -> Option<Vec<(Pid, Mark)>> {
+fn listed_by_ps(command: &str) -> Option<Vec<(Pid, ServerMarker)>> {
     let all = ps(&["axww", "-o", "pid=", "-o", "command="]).filter(|all| !all.is_empty())?;
     let mut found = Vec::new();
     for (id, words) in all.lines().filter_map(|line| line.trim().split_once(' ')) {
@@ -40,8 +40,8 @@ fn listed_by_ps(command: &str) -> Option<Vec<(Pid, Mark)>> {
         let Some(process) = id.parse().ok().and_then(Pid::from_raw).filter(|_| is_first_argument(command, words)) else { continue };
         let with_variables = ps(&["eww", "-o", "command=", "-p", id])?;
         let variables = with_variables.trim().strip_prefix(words).unwrap_or_default();
-        let value = variables.split(' ').find_map(|variable| variable.strip_prefix(MARK)?.strip_prefix('='));
-        found.extend(value.map(|value| (process, Mark::parse(value))));
+        let value = variables.split(' ').find_map(|variable| variable.strip_prefix(MARKER_VAR)?.strip_prefix('='));
+        found.extend(value.map(|value| (process, ServerMarker::parse(value))));
     }
     Some(found)
 }
@@ -86,18 +86,18 @@ mod tests {
         std::os::unix::fs::symlink(std::env::current_exe().unwrap(), &program).unwrap();
         let start = |words: &[&str], mark: Option<&str>| {
             let mut server = Command::new(&program);
-            server.args(words).args(["--exact", std::thread::current().name().unwrap()]).env(IN_CHILD, "1").env_remove(MARK);
-            let mut server = server.envs(mark.map(|mark| (MARK, mark))).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+            server.args(words).args(["--exact", std::thread::current().name().unwrap()]).env(IN_CHILD, "1").env_remove(MARKER_VAR);
+            let mut server = server.envs(mark.map(|mark| (MARKER_VAR, mark))).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
             assert!(BufReader::new(server.stdout.as_mut().unwrap()).lines().any(|line| line.unwrap().ends_with("running")));
             server
         };
         let servers: [Child; 4] = [
             start(&[&command], Some("7:broker,controller")),
             start(&[&command], None),
-            start(&[&command, &format!("{MARK}=8:broker")], None),
+            start(&[&command, &format!("{MARKER_VAR}=8:broker")], None),
             start(&["service", &command], Some("9:broker")),
         ];
-        let expected = vec![(Pid::from_child(&servers[0]), Mark::parse("7:broker,controller"))];
+        let expected = vec![(Pid::from_child(&servers[0]), ServerMarker::parse("7:broker,controller"))];
         assert_eq!(listed_by_ps(&command), Some(expected.clone()));
         assert_eq!(running(&command).unwrap(), expected);
         for mut server in servers {

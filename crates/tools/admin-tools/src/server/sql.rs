@@ -62,11 +62,11 @@ fn shell(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     // Other users of this machine can read a command line, but not an environment.
     let secrets = [("KSQL_PASSWORD", options.value("password")?), ("KSQL_TOKEN", options.value("token")?)];
-    become_sql(KSQL.name, options, words, &secrets)
+    exec_sql(KSQL.name, options, words, &secrets)
 }
 
 /// Replaces this process with `ottla sql`. Returns only if that fails.
-fn become_sql(tool: &str, options: &Options, mut words: Vec<String>, secrets: &[(&str, Option<&str>)]) -> anyhow::Result<Exit> {
+fn exec_sql(tool: &str, options: &Options, mut words: Vec<String>, secrets: &[(&str, Option<&str>)]) -> anyhow::Result<Exit> {
     let format = options.last("output").map(|format| format.to_ascii_lowercase().replace("tabular", "plain"));
     words.extend(format.map(|format| format!("--output={format}")));
     words.extend(options.last("color").map(|when| format!("--color={when}")));
@@ -74,7 +74,7 @@ fn become_sql(tool: &str, options: &Options, mut words: Vec<String>, secrets: &[
     words.extend(options.has("quiet").then(|| "--quiet".to_owned()));
     let mut command = process::Command::new(ottla_wire::internal::process::program().context("cannot find this program")?);
     command.arg0("ottla").args(["sql", "--as-ksql"]).args(words).envs(secrets.iter().filter_map(|(name, value)| Some((name, (*value)?))));
-    Err(command.args(java_class::words(tool, None)).exec()).context("cannot run ottla sql")
+    Err(command.args(java_class::class_args(tool, None)).exec()).context("cannot run ottla sql")
 }
 
 fn start_command() -> Command {
@@ -121,7 +121,7 @@ fn runner(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         words.extend(options.value(name)?.map(|path| format!("--{flag}={path}")));
     }
     words.extend(options.value("sql-file")?.map(as_operand));
-    become_sql(KSQL_TEST_RUNNER.name, options, words, &[])
+    exec_sql(KSQL_TEST_RUNNER.name, options, words, &[])
 }
 
 fn folder_command() -> Command {
@@ -137,7 +137,7 @@ fn folder_command() -> Command {
 
 fn folder(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     options.require("test-directory")?;
-    become_sql(
+    exec_sql(
         RUN_KSQL_TEST.name,
         options,
         ["test".to_owned()].into_iter().chain(options.value("test-directory")?.map(as_operand)).collect(),

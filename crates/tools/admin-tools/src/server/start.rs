@@ -17,7 +17,7 @@ use ottla_cli::tool::{Parser, Tool};
 use serde_json::json;
 
 use super::daemon::Daemon;
-use super::{MARK, Mark};
+use super::{MARKER_VAR, ServerMarker};
 use crate::java_class;
 
 pub const TOOL: Tool = Tool { name: "kafka-server-start", parser: Parser::Jopt, command, run };
@@ -66,27 +66,27 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         "" => "broker,controller",
         roles => roles,
     };
-    let mark = Mark {
+    let mark = ServerMarker {
         node_id: property(["node.id", "broker.id"]).to_owned(),
         roles: roles.split(',').map(|role| role.trim().to_owned()).collect(),
     };
     let program = ottla_wire::internal::process::program().context("cannot find this program")?;
     let mut words = vec!["serve", "--config", file.as_str()];
     words.extend(overrides.iter().flat_map(|text| ["--override", *text]));
-    let class = java_class::words(TOOL.name, Some(file.as_str()));
+    let class = java_class::class_args(TOOL.name, Some(file.as_str()));
     if options.has("daemon") {
-        let left = BROKER.leave_running(session, &program, &[words, class].concat(), &mark)?;
+        let left = BROKER.spawn_daemon(session, &program, &[words, class].concat(), &mark)?;
         return left.map_or(Ok(Exit::SUCCESS), |left| started(session, &mark, left.process, &left.log, left.is_ready));
     }
     if options.has("output") && session.format() == Format::Json {
         words.extend(["--log-format", "json"]);
     }
-    let error = process::Command::new(&program).arg0("ottla").args(words).args(class).env(MARK, mark.text()).exec();
+    let error = process::Command::new(&program).arg0("ottla").args(words).args(class).env(MARKER_VAR, mark.text()).exec();
     Err(error).context("cannot run the broker")
 }
 
 /// Reports a node that was started in the background.
-fn started(session: &mut Session, mark: &Mark, process: u32, log: &Path, is_ready: bool) -> anyhow::Result<Exit> {
+fn started(session: &mut Session, mark: &ServerMarker, process: u32, log: &Path, is_ready: bool) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         let (node_id, log) = (mark.node_id.parse::<i32>().ok(), log.display().to_string());
         print_json(session, &json!({"nodeId": node_id, "process": process, "log": log, "ready": is_ready}))?;

@@ -13,13 +13,13 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::Mark;
+use super::ServerMarker;
 use super::daemon::Daemon;
 use super::processes::running;
 
 pub const TOOL: Tool = Tool { name: "kafka-server-stop", parser: Parser::Jopt, command, run };
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 static SIGNALS: [(&str, Signal); 5] =
     [("TERM", Signal::TERM), ("INT", Signal::INT), ("HUP", Signal::HUP), ("QUIT", Signal::QUIT), ("KILL", Signal::KILL)];
@@ -43,7 +43,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let known = args::listed(SIGNALS.iter().map(|(name, _)| *name), "or");
         return Err(Usage(format!("SIGNAL is '{name}'; it takes {known}")).into());
     };
-    let is_meant = |mark: &Mark| match (node_id, role) {
+    let is_meant = |mark: &ServerMarker| match (node_id, role) {
         (Some(id), _) => mark.node_id == id,
         (None, Some(role)) => mark.roles.iter().any(|it| it == role),
         (None, None) => true,
@@ -51,7 +51,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let mut running = running("serve")?;
     running.retain(|(_, mark)| is_meant(mark));
     if session.format() == Format::Json {
-        let node = |(process, mark): &(Pid, Mark)| json!({"nodeId": mark.node_id.parse::<i32>().ok(), "process": process.as_raw_nonzero()});
+        let node = |(process, mark): &(Pid, ServerMarker)| json!({"nodeId": mark.node_id.parse::<i32>().ok(), "process": process.as_raw_nonzero()});
         print_json(session, &running.iter().map(node).collect::<Vec<Value>>())?;
         if running.is_empty() {
             return Err(Failure::new("No kafka server to stop").into());
@@ -77,27 +77,27 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
     }
     if let Some(limit) = session.wait_limit() {
-        wait_for_the_end(&running, limit)?;
+        wait_for_exit(&running, limit)?;
     }
     Ok(exit)
 }
 
 /// Returns an error if one of these nodes still runs after the time limit.
-fn wait_for_the_end(stopping: &[(Pid, Mark)], limit: Duration) -> anyhow::Result<()> {
+fn wait_for_exit(stopping: &[(Pid, ServerMarker)], limit: Duration) -> anyhow::Result<()> {
     let began = Instant::now();
     while let Some((process, mark)) = running("serve")?.into_iter().find(|(process, _)| stopping.iter().any(|(it, _)| it == process)) {
         if began.elapsed() >= limit {
             let failure = Failure::new(format!("node {} (process {}) has not exited yet", mark.node_id, process.as_raw_nonzero()));
             return Err(failure.advise("check its log for the cause").into());
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
 /// Stops the servers of one kind that the tool `starter` started, and waits for them to exit.
 pub(super) fn stop_all(session: &mut Session, kind: &Daemon, starter: &str) -> anyhow::Result<Exit> {
-    const SERVICE_PATIENCE: Duration = Duration::from_secs(20);
+    const STOP_TIMEOUT: Duration = Duration::from_secs(20);
     let (noun, stopping) = (kind.noun, running(kind.command)?);
     if session.format() == Format::Json {
         print_json(session, &stopping.iter().map(|(process, _)| json!({"process": process.as_raw_nonzero()})).collect::<Vec<Value>>())?;
@@ -113,11 +113,11 @@ pub(super) fn stop_all(session: &mut Session, kind: &Daemon, starter: &str) -> a
     }
     let began = Instant::now();
     while let Some((process, _)) = running(kind.command)?.into_iter().find(|it| stopping.contains(it)) {
-        if began.elapsed() >= session.wait_limit().unwrap_or(SERVICE_PATIENCE) {
+        if began.elapsed() >= session.wait_limit().unwrap_or(STOP_TIMEOUT) {
             let failure = Failure::new(format!("the {noun} (process {}) has not exited yet", process.as_raw_nonzero()));
             return Err(failure.advise("check its log for the cause").into());
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(Exit::SUCCESS)
 }

@@ -24,18 +24,18 @@ pub const TOOL: Tool = Tool { name: "kafka-share-groups", parser: Parser::Jopt, 
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = options::check(session, options)?;
-    let result = work(session, action, options);
-    group_tools::conclude(session, Kind::Share, Exit::SUCCESS, result)
+    let result = execute(session, action, options);
+    group_tools::to_exit_code(session, Kind::Share, Exit::SUCCESS, result)
 }
 
-fn work(session: &mut Session, action: Action, options: &Options) -> anyhow::Result<Exit> {
+fn execute(session: &mut Session, action: Action, options: &Options) -> anyhow::Result<Exit> {
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
     let config = connect::admin_config(session, options, Some(timeout_ms))?;
     let servers = connect::describe_servers(&config);
     let runtime = runtime()?;
     let result = runtime.block_on(async {
         let admin = &group_tools::connection::connect(session, options, &config, Kind::Share).await?;
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         match action {
             Action::List => list::run(session, options, admin, Kind::Share).await,
             Action::Describe => describe::run(session, options, admin).await,

@@ -9,7 +9,7 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::java_exception;
-use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, pad, print_json, text, widest};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, pad, print_json, text, widest};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, GroupState, OffsetAndMetadata, Results};
@@ -22,7 +22,7 @@ use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, is_explained};
 use crate::group_tools::resets::{self, NewOffsets};
 use crate::group_tools::target::{Committed, Target, new_offsets};
-use crate::group_tools::{Kind, explain, stop_members};
+use crate::group_tools::{Kind, explain, stop_members_hint};
 
 fn group(options: &Options) -> Result<String, Usage> {
     Ok(options.value("group")?.unwrap_or_default().to_owned())
@@ -35,7 +35,7 @@ pub(super) async fn reset(session: &mut Session, options: &Options, admin: &Admi
         Some(Ok(description)) if !matches!(description.state, GroupState::Empty | GroupState::Dead) => {
             let failure = Failure::new(format!("Share group '{group}' is not empty."));
             // Kafka's tool exits with this message instead of its usual "Error:" line.
-            let failure = if session.compat() { failure } else { failure.advise(stop_members(description.members.len())) };
+            let failure = if session.compat() { failure } else { failure.advise(stop_members_hint(description.members.len())) };
             return Ok(session.report(&failure.into()));
         }
         Some(Err(ClientError::Api(error))) if error.code != ErrorCode::GroupIdNotFound => {
@@ -152,7 +152,7 @@ pub(super) async fn delete(session: &mut Session, options: &Options, admin: &Adm
 }
 
 fn table(outcomes: &Results<String, ()>) -> Table {
-    let mut table = Table::new([text("TOPIC").cut(Cut::Middle), text("OFFSETS")]);
+    let mut table = Table::new([text("TOPIC").cut(Elide::Middle), text("OFFSETS")]);
     for (topic, outcome) in outcomes {
         let status = match outcome {
             Ok(()) => TableCell::toned("deleted", Tone::Good),

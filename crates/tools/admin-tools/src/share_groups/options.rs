@@ -7,7 +7,7 @@ use ottla_cli::args::{self, Options, connection_args, flag, optional_value, valu
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
-use crate::group_tools::arguments::{at_most_one_of, check_describe, dry_run_or_execute, need_groups, need_servers, one_action};
+use crate::group_tools::arguments::{at_most_one_of, check_describe, dry_run_or_execute, require_groups, require_servers, one_action};
 use crate::group_tools::reset_flags;
 
 pub(super) fn command() -> Command {
@@ -83,9 +83,9 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
         options.only_with(name, &["describe"])?;
     }
     options.only_with("state", &["describe", "list"])?;
-    need_servers(session, options)?;
+    require_servers(session, options)?;
     if options.has("describe") {
-        need_groups(options, "describe", "[all-groups], [group]")?;
+        require_groups(options, "describe", "[all-groups], [group]")?;
         check_describe(options)?;
     }
     if options.has("delete") {

@@ -2,7 +2,7 @@
 //!
 //! Source: `ShareGroupService.printOffsets`, `printStates`, `printMembers`.
 
-use ottla_cli::output::{Cut, Table, TableCell, Tone, number, or_missing, pad, text, widest};
+use ottla_cli::output::{Elide, Table, TableCell, Tone, number, or_missing, pad, text, widest};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 
@@ -102,7 +102,7 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
         return format!("{heading}\n");
     }
     let mut table =
-        Table::new([text("TOPIC").cut(Cut::Middle), number("PARTITION").or("PART"), number("START-OFFSET").or("START"), number("LAG")]);
+        Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), number("START-OFFSET").or("START"), number("LAG")]);
     for row in &group.partitions {
         let lag = TableCell::toned(or_missing(&row.lag), lag_tone(row.lag));
         table.row([TableCell::from(&row.topic), row.partition.into(), or_missing(&row.start_offset).into(), lag]);
@@ -142,7 +142,7 @@ pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
 }
 
 pub(super) fn state_table(groups: &[Group]) -> Table {
-    let mut table = Table::new([text("GROUP").cut(Cut::Middle), text("COORDINATOR").optional(), text("STATE"), number("MEMBERS")]);
+    let mut table = Table::new([text("GROUP").cut(Elide::Middle), text("COORDINATOR").optional(), text("STATE"), number("MEMBERS")]);
     for group in groups {
         table.row([
             TableCell::from(&group.group),
@@ -183,8 +183,8 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
 
 pub(super) fn members_table(groups: &[Group]) -> Table {
     let mut table = Table::new([
-        text("GROUP").cut(Cut::Middle),
-        text("MEMBER").cut(Cut::Front),
+        text("GROUP").cut(Elide::Middle),
+        text("MEMBER").cut(Elide::Front),
         text("HOST").optional(),
         text("CLIENT").optional(),
         number("PARTITIONS").or("COUNT"),
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_are_kafkas_columns() {
+    fn offset_columns_match_kafka() {
         let row =
             |partition, start_offset, lag| PartitionOffset { topic: "t".to_owned(), partition, leader_epoch: Some(2), start_offset, lag };
         let partitions = vec![row(0, Some(6), Some(4)), row(1, None, None)];
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn states_are_kafkas_columns() {
+    fn state_columns_match_kafka() {
         assert_eq!(
             state_plain(&group(vec![]), false),
             "\nGROUP           COORDINATOR (ID)          STATE           #MEMBERS\n\
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_kafkas_columns() {
+    fn member_columns_match_kafka() {
         let member = |assignment| Member {
             consumer_id: "9b86f69a".to_owned(),
             host: "/127.0.0.1".to_owned(),

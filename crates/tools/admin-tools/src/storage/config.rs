@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_are_sorted_and_hold_the_metadata() {
+    fn directories_are_sorted_and_include_the_metadata_dir() {
         let config = parsed(&[("log.dirs", "/b,/a"), ("metadata.log.dir", "/m")]).expect("parsed");
         assert_eq!(config.directories, ["/a", "/b", "/m"]);
         assert_eq!(config.metadata_log_dir, "/m");
@@ -158,13 +158,13 @@ mod tests {
     }
 
     #[test]
-    fn an_advertised_controller_comes_first() {
+    fn advertised_controller_listener_takes_precedence() {
         let advertised = "PLAINTEXT://h:1,CONTROLLER://[::1]:7";
         assert_eq!(parsed(&[("advertised.listeners", advertised)]).expect("parsed").controller_address, Some(("::1".to_owned(), 7)));
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn error_names_the_missing_property() {
         let error = parsed(&[("process.roles", "")]).expect_err("refused");
         assert_eq!(error, "Missing required configuration \"process.roles\" which has no default value.");
         assert!(parsed(&[("controller.quorum.bootstrap.servers", "")]).is_err());

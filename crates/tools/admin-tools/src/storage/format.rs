@@ -44,7 +44,7 @@ pub(super) fn run(session: &mut Session, options: &Options, config: &NodeConfig)
     let levels = effective_levels(known, version, asked_levels, !config.has_static_voters)?;
     let bootstrap = bootstrap_records(version, &levels, &options.values("add-scram"), &mut random)?;
 
-    let states = Directories::look(config);
+    let states = Directories::scan(config);
     states.verify(&cluster_id, config.node_id)?;
     if let Some((formatted, _)) = states.formatted.first()
         && !options.has("ignore-formatted")
@@ -319,7 +319,7 @@ struct Directories {
 }
 
 impl Directories {
-    fn look(config: &NodeConfig) -> Directories {
+    fn scan(config: &NodeConfig) -> Directories {
         let mut directories = Directories::default();
         for directory in config.directories.iter().cloned() {
             match Meta::read(&directory) {
@@ -371,7 +371,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voters_are_taken_apart() {
+    fn parses_dynamic_voters() {
         let id: Uuid = "sB2uZnh5TGWkQnRvM7cFWA".parse().expect("a UUID");
         assert_eq!(dynamic_voter("1@h:9093:sB2uZnh5TGWkQnRvM7cFWA"), Ok((1, "h".to_owned(), 9093, id)));
         assert_eq!(dynamic_voter("2@[::1]:1:sB2uZnh5TGWkQnRvM7cFWA"), Ok((2, "::1".to_owned(), 1, id)));
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_follow_the_release_and_each_other() {
+    fn feature_levels_respect_release_and_dependencies() {
         let asked = |pairs: &[&str]| levels(pairs).expect("parsed");
         let all = effective_levels(KnownLevels::ALL, MetadataVersion(27), asked(&["transaction.version=1"]), true).expect("levels");
         let others = [("eligible.leader.replicas.version", 1), ("group.version", 1), ("kraft.version", 1), ("transaction.version", 1)];

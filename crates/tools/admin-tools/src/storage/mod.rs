@@ -96,7 +96,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         "version-mapping" => feature_levels::version_mapping(session, options.last("release-version")),
         "feature-dependencies" => {
             required(options, "feature")?;
-            feature_levels::dependencies(session, &options.values("feature"), &WORDING)
+            feature_levels::dependencies(session, &options.values("feature"), &LEVEL_SYNTAX)
         }
         _ => {
             let id = Uuid::random(&mut Random::from_entropy()).to_string();
@@ -109,7 +109,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 }
 
-const WORDING: feature_levels::Wording = feature_levels::Wording {
+const LEVEL_SYNTAX: feature_levels::LevelSyntax = feature_levels::LevelSyntax {
     parse: parse_level,
     unknown_level: |name, level| format!("Feature level {level} is not supported for feature {name}"),
 };

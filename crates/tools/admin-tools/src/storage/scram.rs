@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_gets_the_keys_of_the_password() {
+    fn derives_scram_keys_from_the_password() {
         let example = "SCRAM-SHA-256=[name=user,password=pencil,salt=\"W22ZaJ0SNY7soEsUEjb6gQ==\",iterations=4096]";
         let record = parse(example, &mut Random::new(1)).expect("parsed");
         assert_eq!((record.name.as_str(), record.mechanism, record.iterations), ("user", 1, 4096));
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_kafkas() {
+    fn errors_match_kafka() {
         assert_eq!(error("x"), "Failed to find equals sign in SCRAM argument 'x'");
         assert_eq!(error("SCRAM-SHA-1=[]"), "The add-scram mechanism SCRAM-SHA-1 is not supported.");
         assert_eq!(error("SCRAM-SHA-256=name=a"), "Expected configuration string to start with [");

@@ -17,7 +17,7 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::connect::ConnectError;
 use ottla_cli::exit::{Exit, Failure, Usage, one_line};
-use ottla_cli::output::{Cut, Format, Table, TableCell, print_json, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, print_json, text};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
@@ -31,7 +31,7 @@ use serde_json::json;
 
 use super::group_tools::internal_topics::is_internal_topic;
 use super::group_tools::resets::{self, NewOffsets};
-use super::group_tools::stop_members;
+use super::group_tools::stop_members_hint;
 use super::group_tools::target::Target;
 use options::Request;
 
@@ -52,7 +52,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let runtime = runtime()?;
     let result = runtime.block_on(async {
         let admin = &connect::admin(session, &config, "describeConsumerGroups(api=FIND_COORDINATOR)").await?;
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         reset(session, admin, &request, target, &servers).await
     });
     // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
@@ -124,7 +124,7 @@ async fn reset(
         // Report invalid topic names before changing any offset.
         let inferred = internal_topics.as_ref().map_err(|failure| failure.clone())?;
         if request.internal_topics.is_empty() {
-            refuse_topics_of_others(admin, &request.application, inferred).await?;
+            check_topic_ownership(admin, &request.application, inferred).await?;
         }
     }
     let mut plan = plan_offsets(session, admin, request, target, &topics).await?;
@@ -197,7 +197,7 @@ async fn stop_if_active(session: &mut Session, admin: &Admin, request: &Request)
             let described = admin.describe_streams_groups(std::slice::from_ref(group)).await.remove(group);
             let members = described.and_then(Result::ok).map_or(0, |group| group.members.len());
             if members > 0 {
-                return Err(Failure::new(format!("application '{group}' is running")).advise(stop_members(members)).into());
+                return Err(Failure::new(format!("application '{group}' is running")).advise(stop_members_hint(members)).into());
             }
             return Ok(());
         }
@@ -253,7 +253,7 @@ fn internal_topics(request: &Request, topics: &BTreeSet<String>) -> Result<Vec<S
 
 /// Returns an error if a topic may also belong to an application whose id begins with this one's:
 /// `shop-v2-counts-changelog` has the form of a topic of `shop` and of `shop-v2`.
-async fn refuse_topics_of_others(admin: &Admin, application: &str, topics: &[String]) -> Result<(), Failure> {
+async fn check_topic_ownership(admin: &Admin, application: &str, topics: &[String]) -> Result<(), Failure> {
     if topics.is_empty() {
         return Ok(());
     }
@@ -374,7 +374,7 @@ fn print_table(session: &mut Session, request: &Request, plan: &Plan) -> anyhow:
         resets::reset_table(&[(request.application.clone(), offsets)].into()).print(session)?;
     }
     if !plan.internal_topics.is_empty() {
-        let mut table = Table::new([text(if request.dry_run { "TOPICS TO DELETE" } else { "DELETED TOPICS" }).cut(Cut::Middle)]);
+        let mut table = Table::new([text(if request.dry_run { "TOPICS TO DELETE" } else { "DELETED TOPICS" }).cut(Elide::Middle)]);
         for topic in &plan.internal_topics {
             table.row([TableCell::from(topic)]);
         }

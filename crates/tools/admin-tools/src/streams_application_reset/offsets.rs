@@ -72,7 +72,7 @@ async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<Topic
     for TopicPartition { topic, partition } in &without {
         let text =
             format!("Partition {partition} from topic {topic} is empty, without a committed record. Falling back to latest known offset.");
-        tell(session, &text)?;
+        print_line(session, &text)?;
     }
     if !without.is_empty() {
         offsets.extend(ends(admin, &without).await?);
@@ -93,10 +93,10 @@ async fn within_range(
     for (partition, offset) in wanted {
         let (start, end) = (starts.get(&partition).copied().unwrap_or(0), ends.get(&partition).copied().unwrap_or(i64::MAX));
         let adjusted = if offset >= end {
-            tell(session, &format!("New offset ({offset}) is higher than latest offset. Value will be set to {end}"))?;
+            print_line(session, &format!("New offset ({offset}) is higher than latest offset. Value will be set to {end}"))?;
             end
         } else if offset <= start {
-            tell(session, &format!("New offset ({offset}) is lower than earliest offset. Value will be set to {start}"))?;
+            print_line(session, &format!("New offset ({offset}) is lower than earliest offset. Value will be set to {start}"))?;
             start
         } else {
             offset
@@ -107,7 +107,7 @@ async fn within_range(
 }
 
 /// Prints a line of Kafka's tool. Unless the output is plain text, it goes to standard error.
-fn tell(session: &mut Session, text: &str) -> anyhow::Result<()> {
+fn print_line(session: &mut Session, text: &str) -> anyhow::Result<()> {
     if super::is_plain(session) {
         writeln!(session.out, "{text}")?;
     } else {

@@ -31,11 +31,11 @@ pub const TOOL: Tool = Tool { name: "kafka-streams-groups", parser: Parser::Jopt
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = options::check(session, options)?;
-    let result = work(session, action, options);
-    group_tools::conclude(session, Kind::Streams, Exit::FAILURE, result)
+    let result = execute(session, action, options);
+    group_tools::to_exit_code(session, Kind::Streams, Exit::FAILURE, result)
 }
 
-fn work(session: &mut Session, action: Action, options: &Options) -> anyhow::Result<Exit> {
+fn execute(session: &mut Session, action: Action, options: &Options) -> anyhow::Result<Exit> {
     let target = if action == Action::ResetOffsets { Target::read(session, options)? } else { None };
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
     let config = connect::admin_config(session, options, Some(timeout_ms))?;
@@ -43,7 +43,7 @@ fn work(session: &mut Session, action: Action, options: &Options) -> anyhow::Res
     let runtime = runtime()?;
     let result = runtime.block_on(async {
         let admin = &group_tools::connection::connect(session, options, &config, Kind::Streams).await?;
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         match action {
             Action::List => list::run(session, options, admin, Kind::Streams).await,
             Action::Describe => describe::run(session, options, admin).await,

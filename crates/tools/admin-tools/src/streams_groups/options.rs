@@ -7,7 +7,7 @@ use ottla_cli::args::{self, Options, connection_args, flag, optional_value, valu
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
-use crate::group_tools::arguments::{at_most_one_of, check_describe, dry_run_or_execute, need_groups, need_servers, one_action};
+use crate::group_tools::arguments::{at_most_one_of, check_describe, dry_run_or_execute, require_groups, require_servers, one_action};
 use crate::group_tools::reset_flags;
 
 pub(super) fn command() -> Command {
@@ -85,9 +85,9 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
         options.only_with(name, &["describe"])?;
     }
     options.only_with("assignor", &["state"])?;
-    need_servers(session, options)?;
+    require_servers(session, options)?;
     if options.has("describe") {
-        need_groups(options, "describe", "[all-groups], [group]")?;
+        require_groups(options, "describe", "[all-groups], [group]")?;
         if options.has("topology") && ["members", "offsets", "state"].iter().any(|name| options.has(name)) {
             return Err(options.mistake(
                 "Option [describe] takes at most one of these options: [members], [offsets], [state], [topology]",
@@ -97,7 +97,7 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
         check_describe(options)?;
     }
     if options.has("delete") {
-        need_groups(options, "delete", "[all-groups], [group]")?;
+        require_groups(options, "delete", "[all-groups], [group]")?;
         if options.has("input-topic") || options.has("all-input-topics") {
             return Err(options.mistake(
                 "Kafka Streams does not support topic-specific offset deletion from a streams group.",
@@ -110,7 +110,7 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
     }
     if options.has("reset-offsets") {
         dry_run_or_execute(options)?;
-        need_groups(options, "reset-offsets", "[all-groups], [group]")?;
+        require_groups(options, "reset-offsets", "[all-groups], [group]")?;
         at_most_one_of(options, &TARGETS)?;
     }
     check_internal_topics(options)?;

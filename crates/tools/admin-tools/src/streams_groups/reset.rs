@@ -21,8 +21,8 @@ use super::offsets::{committed_in_inputs, committed_in_sources};
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, is_explained};
 use crate::group_tools::resets::NewOffsets;
-use crate::group_tools::target::{Committed, Target, check_whole, committed, new_offsets};
-use crate::group_tools::{Kind, explain, group_ids, stop_members};
+use crate::group_tools::target::{Committed, Target, check_all_or_none, committed, new_offsets};
+use crate::group_tools::{Kind, explain, group_ids, stop_members_hint};
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<Target>) -> anyhow::Result<Exit> {
     let mut ids = group_ids(session, options, admin, Kind::Streams).await?;
@@ -44,7 +44,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
                     writeln!(session.out, "\nError: {text}")?;
                     all_offsets.insert(id, NewOffsets::new());
                 } else {
-                    let advice = stop_members(group.members.len());
+                    let advice = stop_members_hint(group.members.len());
                     exit = session.report(&Failure::new(text.trim_end_matches('.')).advise(advice).into());
                 }
                 continue;
@@ -74,7 +74,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     // Deleted state cannot be restored by resetting the offsets again.
     let can_undo = execute && internal_topics.values().all(Vec::is_empty);
     if execute {
-        check_whole(options, exit, all_offsets.len())?;
+        check_all_or_none(options, exit, all_offsets.len())?;
         if !confirm(session, options, &all_offsets, &internal_topics)? {
             return Ok(Exit::FAILURE);
         }
@@ -154,7 +154,7 @@ async fn prepare(
     } else if options.has("input-topic") {
         let partitions = named_partitions(session, options, admin, &options.values("input-topic")).await?;
         check_partitions(session, admin, &partitions).await?;
-        only_of_group(session, admin, id, partitions).await?
+        require_committed(session, admin, id, partitions).await?
     } else if options.has("from-file") {
         BTreeSet::new()
     } else {
@@ -172,7 +172,7 @@ async fn prepare(
 }
 
 /// Returns an error unless the group has committed offsets for all of these partitions.
-async fn only_of_group(
+async fn require_committed(
     session: &mut Session,
     admin: &Admin,
     group: &str,

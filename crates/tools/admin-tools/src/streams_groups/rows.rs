@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli::output::{Cut, Table, TableCell, Tone, number, or_missing, pad, text, widest};
+use ottla_cli::output::{Elide, Table, TableCell, Tone, number, or_missing, pad, text, widest};
 use ottla_client::admin::{StreamsMemberDescription, StreamsTasks};
 use serde::Serialize;
 
@@ -148,7 +148,7 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
         return format!("{heading}\n");
     }
     let mut table = Table::new([
-        text("TOPIC").cut(Cut::Middle),
+        text("TOPIC").cut(Elide::Middle),
         number("PARTITION").or("PART"),
         number("CURRENT-OFFSET").or("OFFSET"),
         number("LOG-END-OFFSET").or("END"),
@@ -189,7 +189,7 @@ pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> 
 
 pub(super) fn state_table(groups: &[Group]) -> Table {
     let mut table = Table::new([
-        text("GROUP").cut(Cut::Middle),
+        text("GROUP").cut(Elide::Middle),
         text("COORDINATOR").optional(),
         text("STATE"),
         number("MEMBERS"),
@@ -252,8 +252,8 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
 
 pub(super) fn members_table(groups: &[Group]) -> Table {
     let mut table = Table::new([
-        text("GROUP").cut(Cut::Middle),
-        text("MEMBER").cut(Cut::Front),
+        text("GROUP").cut(Elide::Middle),
+        text("MEMBER").cut(Elide::Front),
         text("HOST").optional(),
         text("CLIENT").optional(),
         number("TASKS"),
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_are_kafkas_columns() {
+    fn offset_columns_match_kafka() {
         let row = |partition, current: Option<i64>| PartitionOffset {
             topic: "t".to_owned(),
             partition,
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn states_are_kafkas_columns() {
+    fn state_columns_match_kafka() {
         assert_eq!(
             state_plain(&group(), false, true),
             "GROUP           COORDINATOR (ID)          ASSIGNOR        STATE                     #MEMBERS\n\
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_kafkas_columns() {
+    fn member_columns_match_kafka() {
         assert_eq!(
             members_plain(&group(), false),
             "GROUP           MEMBER          PROCESS         CLIENT-ID       ASSIGNMENTS\n\
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn resets_are_kafkas_columns() {
+    fn reset_columns_match_kafka() {
         let groups = [("g".to_owned(), NewOffsets::from([(TopicPartition::new("t", 0), 3)]))].into();
         assert_eq!(
             reset_plain(&groups),

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::options::Request;
 use super::{candidates, configs, explain};
-use crate::losses;
+use crate::data_loss;
 
 /// Kafka's warning about topic names that may collide in metric names.
 const COLLISION_WARNING: &str = "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could \
@@ -104,7 +104,7 @@ pub(super) async fn alter(session: &mut Session, request: &Request, admin: &Admi
         }
     }
     let topics: Vec<ConfigResource> = selection.names.iter().map(ConfigResource::topic).collect();
-    if request.asks && !losses::confirm(session, admin, &topics, &configs::changes(request)).await? {
+    if request.asks && !data_loss::confirm(session, admin, &topics, &configs::changes(request)).await? {
         return Ok(Exit::FAILURE);
     }
     let mut outcome = Outcome::of(selection.names.len());
@@ -181,7 +181,7 @@ pub(super) async fn delete(session: &mut Session, request: &Request, admin: &Adm
         [name] => format!("topic '{name}' and all its records"),
         _ => format!("{} topics and all their records", names.len()),
     };
-    let despite = if request.asks && losses::warn_of_keepers(session, admin, names).await? { " anyway" } else { "" };
+    let despite = if request.asks && data_loss::warn_internal_topics(session, admin, names).await? { " anyway" } else { "" };
     if !session.confirm(&format!("Delete {what} at {servers}{despite}?"), by_pattern)? {
         return Ok(Exit::FAILURE);
     }

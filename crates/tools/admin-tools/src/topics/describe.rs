@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use ottla_cli::output::{Cut, Table, TableCell, Tone, number, paint, printable, text};
+use ottla_cli::output::{Elide, Table, TableCell, Tone, number, paint, printable, text};
 use ottla_wire::internal::Collect;
 use serde::Serialize;
 
@@ -232,7 +232,7 @@ pub(super) fn table(topics: &[TopicDescription], width: Option<usize>, color: bo
 
 /// Returns a table of `--list`, with this title above the names.
 pub(super) fn list_table(title: &'static str, topics: &[TopicListing]) -> Table {
-    let mut table = Table::new([text(title).cut(Cut::Middle), number("PARTITIONS").or("PARTS"), number("REPLICAS").or("REPL")]);
+    let mut table = Table::new([text(title).cut(Elide::Middle), number("PARTITIONS").or("PARTS"), number("REPLICAS").or("REPL")]);
     for topic in topics {
         let tone = if topic.internal { Tone::Quiet } else { Tone::Normal };
         table.row([TableCell::toned(&topic.topic, tone), topic.partition_count.into(), topic.replication_factor.into()]);
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lines_are_kafkas() {
+    fn plain_output_matches_kafka() {
         assert_eq!(
             plain(&[topic()], &Filters::default()),
             "Topic: t\tTopicId: abc\tPartitionCount: 3\tReplicationFactor: 2\tConfigs: min.insync.replicas=2,a=b\n\
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_on_the_move_are_shown_and_not_counted() {
+    fn reassigning_replicas_are_shown_but_not_counted() {
         let mut topic = topic();
         topic.partitions.truncate(1);
         topic.partitions[0].replicas = vec![1, 2, 3];
@@ -307,13 +307,13 @@ mod tests {
     }
 
     #[test]
-    fn a_heading_breaks_between_its_parts() {
+    fn heading_wraps_between_fields() {
         assert_eq!(heading(&topic(), Some(30), false), "t: 3 partitions,\n  replication factor 2, id abc");
         assert_eq!(heading(&topic(), Some(12), false), "t:\n  3 partitions,\n  replication factor 2,\n  id abc");
     }
 
     #[test]
-    fn the_table_names_what_is_wrong() {
+    fn table_shows_partition_problems() {
         assert_eq!(
             table(&[topic()], None, false),
             "t: 3 partitions, replication factor 2, id abc\n\

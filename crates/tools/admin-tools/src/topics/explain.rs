@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_in_a_config_is_recognised() {
+    fn config_typo_gets_a_suggestion() {
         assert_eq!(similar_config("retention.sm").as_deref(), Some("did you mean 'retention.ms'?"));
         assert_eq!(similar_config("retention.ms"), None);
         assert_eq!(similar_config("num.io.threads"), None);

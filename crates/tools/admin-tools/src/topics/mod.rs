@@ -31,8 +31,8 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::{losses, units};
-use crate::keeper::Keeper;
+use super::{data_loss, units};
+use crate::topic_owner::TopicOwner;
 use describe::{PartitionDescription, Reassignment, TopicDescription, TopicListing};
 use options::{Action, Request};
 
@@ -42,16 +42,16 @@ pub const TOOL: Tool = Tool { name: "kafka-topics", parser: Parser::Jopt, comman
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// How long `--describe` waits for the reassignments, which only a working controller can list.
-const CONTROLLER_PATIENCE: Duration = Duration::from_secs(3);
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = options::check(session, options)?;
     if session.compat() {
         let config = match connect::admin_config(session, options, None) {
             Ok(config) => config,
-            Err(error) => return Err(connect::in_kafkas_words(error)),
+            Err(error) => return Err(connect::to_kafka_error(error)),
         };
-        let result = Request::read(action, options, true).and_then(|request| work(session, action, &request, config));
+        let result = Request::read(action, options, true).and_then(|request| execute(session, action, &request, config));
         return match result {
             Ok(exit) => Ok(exit),
             // Kafka's tool cannot create its client if no bootstrap address can be resolved.
@@ -64,16 +64,16 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             }
         };
     }
-    let request = Request { asks: losses::asks(session, options), ..Request::read(action, options, false)? };
+    let request = Request { asks: data_loss::can_prompt(session, options), ..Request::read(action, options, false)? };
     let config = connect::admin_config(session, options, None)?;
-    work(session, action, &request, config)
+    execute(session, action, &request, config)
 }
 
-fn work(session: &mut Session, action: Action, request: &Request, config: ClientConfig) -> anyhow::Result<Exit> {
+fn execute(session: &mut Session, action: Action, request: &Request, config: ClientConfig) -> anyhow::Result<Exit> {
     let servers = connect::describe_servers(&config);
     runtime()?.block_on(async {
         let admin = connect::admin(session, &config, if action == Action::Create { "createTopics" } else { "listTopics" }).await?;
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         match action {
             Action::List => list(session, request, &admin).await,
             Action::Describe => describe(session, request, &admin).await,
@@ -91,7 +91,7 @@ async fn candidates(session: &Session, admin: &Admin) -> Result<Vec<Candidate>, 
 }
 
 /// Returns all topics, and the ones that `--topic` selects.
-async fn chosen(session: &Session, request: &Request, admin: &Admin) -> anyhow::Result<(Vec<Candidate>, Selection)> {
+async fn select_topics(session: &Session, request: &Request, admin: &Admin) -> anyhow::Result<(Vec<Candidate>, Selection)> {
     let all = candidates(session, admin).await?;
     let selection = match request.are_names {
         true => select::to_change(&all, &request.topics, request.exclude_internal)?,
@@ -109,7 +109,7 @@ where
 }
 
 async fn list(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<Exit> {
-    let (_, selection) = chosen(session, request, admin).await?;
+    let (_, selection) = select_topics(session, request, admin).await?;
     if session.format() == Format::Plain {
         // Kafka's tool prints an empty line if there is no topic.
         writeln!(session.out, "{}", selection.names.join("\n"))?;
@@ -130,16 +130,16 @@ async fn list(session: &mut Session, request: &Request, admin: &Admin) -> anyhow
         .collect();
     match session.format() {
         Format::Json => print_json(session, &listings)?,
-        _ if session.terminals.stdout => print_apart(session, listings, &|name| metadata.topic(name).is_some())?,
+        _ if session.terminals.stdout => print_grouped(session, listings, &|name| metadata.topic(name).is_some())?,
         _ => describe::list_table("TOPIC", &listings).print(session)?,
     }
     Ok(Exit::SUCCESS)
 }
 
 /// Prints the user's topics, then the internal topics of the brokers and services.
-fn print_apart(session: &mut Session, mut listings: Vec<TopicListing>, exists: &dyn Fn(&str) -> bool) -> anyhow::Result<()> {
+fn print_grouped(session: &mut Session, mut listings: Vec<TopicListing>, exists: &dyn Fn(&str) -> bool) -> anyhow::Result<()> {
     for listing in &mut listings {
-        listing.internal |= Keeper::by_name(&listing.topic, exists).is_some();
+        listing.internal |= TopicOwner::by_name(&listing.topic, exists).is_some();
     }
     let (internal, own): (Vec<_>, Vec<_>) = listings.into_iter().partition(|listing| listing.internal);
     if !own.is_empty() || internal.is_empty() {
@@ -178,7 +178,7 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
             if known { first_error(admin.describe_topics_by_id(&[id]).await)?.into_values().collect() } else { Vec::new() }
         }
         None => {
-            let (all, selection) = chosen(session, request, admin).await?;
+            let (all, selection) = select_topics(session, request, admin).await?;
             if !request.if_exists {
                 for name in &selection.missing {
                     let failure = select::not_listed(admin, name, &all, session.compat()).await;
@@ -198,8 +198,8 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
         true => admin.describe_cluster(false).await?.brokers.iter().map(|broker| broker.id).collect(),
         false => BTreeSet::new(),
     };
-    let patience = if session.compat() { Duration::MAX } else { CONTROLLER_PATIENCE };
-    let mut reassignments = tokio::time::timeout(patience, reassignments(admin, &described)).await.unwrap_or_else(|_| {
+    let max_wait = if session.compat() { Duration::MAX } else { CONTROLLER_TIMEOUT };
+    let mut reassignments = tokio::time::timeout(max_wait, reassignments(admin, &described)).await.unwrap_or_else(|_| {
         session
             .warn("the controller is not responding, so reassignments are omitted and the rest may be stale; check kafka-metadata-quorum");
         Ok(BTreeMap::new())

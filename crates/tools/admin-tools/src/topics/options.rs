@@ -402,7 +402,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafkas_tool_checks_configs_itself() {
+    fn compat_mode_validates_configs_locally() {
         let message = |text: &str| parse_configs(&[text], true).unwrap_err().message;
         assert_eq!(message("retention.sm=1"), "Unknown topic config name: retention.sm");
         assert_eq!(message("retention.ms=7d"), "Invalid value 7d for configuration retention.ms: Not a number of type LONG");

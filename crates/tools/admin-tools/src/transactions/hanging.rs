@@ -41,7 +41,7 @@ const COLUMNS: [Column; 8] = [
     number("Duration(min)", "durationMinutes", "MINUTES"),
 ];
 
-type Open = (TopicPartition, ProducerState);
+type OpenTxn = (TopicPartition, ProducerState);
 
 pub(super) async fn find(session: &mut Session, admin: &Admin, search: &Search) -> anyhow::Result<Exit> {
     ottla_cli::brokers::require(session, admin, search.broker).await?;
@@ -49,7 +49,7 @@ pub(super) async fn find(session: &mut Session, admin: &Admin, search: &Search) 
     let candidates = session.with_progress("Reading the open transactions", candidates(session, admin, search, &partitions)).await?;
     let hanging = if candidates.is_empty() { candidates } else { without_live(session, admin, candidates).await? };
     let now_ms = SystemClock::new().now_ms();
-    let row = |(partition, state): &Open| {
+    let row = |(partition, state): &OpenTxn| {
         vec![
             json!(partition.topic),
             json!(partition.partition),
@@ -94,7 +94,7 @@ async fn partitions(session: &Session, admin: &Admin, search: &Search) -> anyhow
 }
 
 /// Returns the transactions that have been open for so long that they may hang.
-async fn candidates(session: &Session, admin: &Admin, search: &Search, partitions: &[TopicPartition]) -> anyhow::Result<Vec<Open>> {
+async fn candidates(session: &Session, admin: &Admin, search: &Search, partitions: &[TopicPartition]) -> anyhow::Result<Vec<OpenTxn>> {
     let mut candidates = Vec::new();
     for batch in partitions.chunks(BATCH) {
         let results = producers(admin, batch, search.broker).await;
@@ -117,7 +117,7 @@ async fn candidates(session: &Session, admin: &Admin, search: &Search, partition
 }
 
 /// Removes the transactions that a coordinator still knows, because it will end them.
-pub async fn without_live(session: &Session, admin: &Admin, candidates: Vec<Open>) -> anyhow::Result<Vec<Open>> {
+pub async fn without_live(session: &Session, admin: &Admin, candidates: Vec<OpenTxn>) -> anyhow::Result<Vec<OpenTxn>> {
     let producer_ids: BTreeSet<i64> = candidates.iter().map(|(_, state)| state.producer_id).collect_set();
     let filter = ListTransactionsFilter { producer_ids: producer_ids.iter().copied().collect(), ..Default::default() };
     let what = format!("Failed to list transactions for {} producers", producer_ids.len());
@@ -145,7 +145,7 @@ pub async fn without_live(session: &Session, admin: &Admin, candidates: Vec<Open
     }
     // For an open transaction, the coordinator returns its partitions, and for one that is ending,
     // those that still wait for the marker.
-    let is_live = |(partition, state): &Open| {
+    let is_live = |(partition, state): &OpenTxn| {
         let description = ids.get(&state.producer_id).and_then(|id| described.get(id));
         description.is_some_and(|description| description.topic_partitions.contains(partition))
     };

@@ -104,21 +104,21 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if !connect::has_servers(session, options) {
         return Err(Usage::new("argument --bootstrap-server is required").into());
     }
-    let work = Work::read(session, options, command)?;
+    let work = Action::read(session, options, command)?;
     let config = match connect::admin_config(session, options, None) {
         Err(error) if session.compat() => return Err(uncaught(&error)),
         config => config?,
     };
     let result = runtime()?.block_on(async {
         let admin = connect::admin(session, &config, "listTransactions(api=METADATA)").await?;
-        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let _printing = session.report_lost_brokers(admin.cluster());
         match work {
-            Work::List(filter) => list(session, &admin, &filter).await,
-            Work::Describe(id) => describe(session, &admin, &id).await,
-            Work::DescribeProducers(partition, broker) => describe_producers(session, &admin, &partition, broker).await,
-            Work::Abort(partition, transaction) => abort(session, options, &admin, partition, transaction).await,
-            Work::FindHanging(search) => hanging::find(session, &admin, &search).await,
-            Work::ForceTerminate(id) => force_terminate(session, options, &admin, &id).await,
+            Action::List(filter) => list(session, &admin, &filter).await,
+            Action::Describe(id) => describe(session, &admin, &id).await,
+            Action::DescribeProducers(partition, broker) => describe_producers(session, &admin, &partition, broker).await,
+            Action::Abort(partition, transaction) => abort(session, options, &admin, partition, transaction).await,
+            Action::FindHanging(search) => hanging::find(session, &admin, &search).await,
+            Action::ForceTerminate(id) => force_terminate(session, options, &admin, &id).await,
         }
     });
     match result {
@@ -131,13 +131,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 fn uncaught(error: &anyhow::Error) -> anyhow::Error {
     let message = java_exception::message(error);
     let text = match error.downcast_ref::<ConnectError>() {
-        Some(ConnectError::File { .. }) => format!("Failed to load admin client properties: {message}. {MORE}"),
+        Some(ConnectError::File { .. }) => format!("Failed to load admin client properties: {message}. {DEBUG_HINT}"),
         _ => format!("Exception in thread \"main\" org.apache.kafka.common.KafkaException: {message}"),
     };
-    Failure::new(text).thrown_as(java_exception::behind(error)).into()
+    Failure::new(text).thrown_as(java_exception::of_error(error)).into()
 }
 
-const MORE: &str = "Enable debug logging for additional detail.";
+const DEBUG_HINT: &str = "Enable debug logging for additional detail.";
 
 /// Identifies a transaction to abort.
 enum Transaction {
@@ -146,7 +146,7 @@ enum Transaction {
 }
 
 /// The parsed subcommand with its arguments.
-enum Work {
+enum Action {
     List(ListTransactionsFilter),
     Describe(String),
     DescribeProducers(TopicPartition, Option<i32>),
@@ -170,22 +170,22 @@ fn duration_ms(session: &Session, options: &Options, name: &str, unit_ms: i64) -
     }
 }
 
-impl Work {
-    fn read(session: &Session, options: &Options, command: &str) -> anyhow::Result<Work> {
+impl Action {
+    fn read(session: &Session, options: &Options, command: &str) -> anyhow::Result<Action> {
         let id = || options.last("transactional-id").unwrap_or_default().to_owned();
         let partition = parsed::<i32>(options, "partition")?;
         let topic = options.last("topic").unwrap_or_default();
         let topic_partition = TopicPartition::new(topic, partition.unwrap_or_default());
         let broker = parsed(options, "broker-id")?;
         Ok(match command {
-            "list" => Work::List(ListTransactionsFilter {
+            "list" => Action::List(ListTransactionsFilter {
                 longer_than_ms: duration_ms(session, options, "duration-filter", 1)?,
                 transactional_id_pattern: options.last("transactional-id-pattern").map(str::to_owned),
                 ..Default::default()
             }),
-            "describe" => Work::Describe(id()),
-            "describe-producers" => Work::DescribeProducers(topic_partition, broker),
-            "abort" => Work::Abort(topic_partition, Transaction::read(options)?),
+            "describe" => Action::Describe(id()),
+            "describe-producers" => Action::DescribeProducers(topic_partition, broker),
+            "abort" => Action::Abort(topic_partition, Transaction::read(options)?),
             "find-hanging" => {
                 let topic = options.last("topic").map(str::to_owned);
                 if session.compat() && topic.is_none() && broker.is_none() {
@@ -196,9 +196,9 @@ impl Work {
                     return Err(Failure::new("The --partition argument requires --topic to be provided").into());
                 }
                 let older_than_ms = duration_ms(session, options, "max-transaction-timeout", 60_000)?.unwrap_or(15 * 60_000);
-                Work::FindHanging(hanging::Search { topic, partition, broker, older_than_ms })
+                Action::FindHanging(hanging::Search { topic, partition, broker, older_than_ms })
             }
-            _ => Work::ForceTerminate(id()),
+            _ => Action::ForceTerminate(id()),
         })
     }
 }
@@ -229,7 +229,7 @@ fn failed(session: &Session, what: impl Display, error: ClientError, kafkas: imp
     if !session.compat() {
         return anyhow::Error::new(error).context(what.to_string());
     }
-    Failure::new(format!("{what}: {}. {MORE}", kafkas.into())).caused_by(&error).into()
+    Failure::new(format!("{what}: {}. {DEBUG_HINT}", kafkas.into())).caused_by(&error).into()
 }
 
 /// Returns the error's message as Kafka's client passes it through.
@@ -416,7 +416,7 @@ async fn abort(
     };
     let what = format!("the transaction of producer {producer_id} in {topic_partition}");
     if options.has("dry-run") {
-        return would(session, &what, "aborted");
+        return print_dry_run(session, &what, "aborted");
     }
     if !session.confirm(&format!("Abort {what}, regardless of its coordinator's state?"), false)? {
         return Ok(Exit::FAILURE);
@@ -443,7 +443,7 @@ async fn abort(
         let what = if session.compat() { format!("Failed to abort transaction {spec}") } else { format!("cannot abort {what}") };
         failed(session, what, error, words)
     })?;
-    done(session, &what, "aborted")
+    print_done(session, &what, "aborted")
 }
 
 async fn force_terminate(session: &mut Session, options: &Options, admin: &Admin, id: &str) -> anyhow::Result<Exit> {
@@ -452,7 +452,7 @@ async fn force_terminate(session: &mut Session, options: &Options, admin: &Admin
         // For an unknown id, the request below would make the broker create it.
         let found = described(session, admin, id).await?;
         if options.has("dry-run") {
-            return would(session, &format!("{what}, which is {},", found.state.name()), "ended");
+            return print_dry_run(session, &format!("{what}, which is {},", found.state.name()), "ended");
         }
     }
     if !session.confirm(&format!("End {what} and fence its producer?"), false)? {
@@ -471,16 +471,16 @@ async fn force_terminate(session: &mut Session, options: &Options, admin: &Admin
         };
         failed(session, format_args!("Failed to force terminate transactionalId `{id}`"), error, words)
     })?;
-    done(session, &what, "ended")
+    print_done(session, &what, "ended")
 }
 
 /// Prints what a dry run would have changed.
-fn would(session: &mut Session, what: &str, change: &str) -> anyhow::Result<Exit> {
+fn print_dry_run(session: &mut Session, what: &str, change: &str) -> anyhow::Result<Exit> {
     print_change(session, what, change, true)
 }
 
 /// Prints what was changed. Kafka's tool prints nothing, so a pipe gets nothing either.
-fn done(session: &mut Session, what: &str, change: &str) -> anyhow::Result<Exit> {
+fn print_done(session: &mut Session, what: &str, change: &str) -> anyhow::Result<Exit> {
     print_change(session, what, change, false)
 }
 

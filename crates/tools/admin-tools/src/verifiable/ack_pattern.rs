@@ -7,9 +7,9 @@ use ottla_cli::exit::Usage;
 use ottla_client::share_consumer::AcknowledgeType;
 use ottla_wire::internal::sync::Mutex;
 
-type Named = (&'static str, AcknowledgeType);
+type NamedType = (&'static str, AcknowledgeType);
 
-const TYPES: [Named; 4] = [
+const TYPES: [NamedType; 4] = [
     ("ACCEPT", AcknowledgeType::Accept),
     ("RELEASE", AcknowledgeType::Release),
     ("REJECT", AcknowledgeType::Reject),
@@ -17,13 +17,13 @@ const TYPES: [Named; 4] = [
 ];
 
 pub(super) struct AckPattern {
-    types: Vec<Named>,
+    types: Vec<NamedType>,
     /// The records that are renewed or await an acknowledgement response, by partition and offset.
-    open: Mutex<BTreeMap<(i32, i64), Open>>,
+    open: Mutex<BTreeMap<(i32, i64), PendingAck>>,
 }
 
 #[derive(Default)]
-struct Open {
+struct PendingAck {
     /// A renewed record is delivered again, and then takes the pattern's next type.
     renewals: usize,
     unanswered: VecDeque<&'static str>,
@@ -35,7 +35,7 @@ impl AckPattern {
             let found = TYPES.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(word.trim()));
             found.ok_or_else(|| Usage(format!("--ack-pattern takes accept, release, reject and renew, not '{word}'")))
         };
-        let types: Vec<Named> = text.trim_end_matches(',').split(',').map(named).collect::<Result<_, _>>()?;
+        let types: Vec<NamedType> = text.trim_end_matches(',').split(',').map(named).collect::<Result<_, _>>()?;
         if types.iter().all(|(_, kind)| *kind == AcknowledgeType::Renew) {
             return Err(Usage::new("--ack-pattern needs a type besides renew, or no record would ever be finished"));
         }

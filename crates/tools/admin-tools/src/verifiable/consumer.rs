@@ -19,14 +19,14 @@ use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 
-use super::events::{Events, Teller};
+use super::events::{Events, Emitter};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-consumer", parser: Parser::Argparse4j, command, run };
 
 /// The default time limit for leaving the group, which is the same as in Kafka's consumer.
-const CLOSE_WITHIN: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one poll waits before the next one begins.
-const POLL: Duration = Duration::from_secs(3600);
+const POLL_TIMEOUT: Duration = Duration::from_secs(3600);
 
 fn command() -> Command {
     let command = args::command("kafka-verifiable-consumer", "Consume a topic and print consumer events as JSON")
@@ -102,7 +102,7 @@ impl Request {
             max_messages: usize::try_from(max_messages).ok(),
             verbose: options.has("verbose"),
             commits: !options.has("enable-autocommit"),
-            close_within: options.parsed::<u32>("close-timeout")?.map_or(CLOSE_WITHIN, |ms| Duration::from_millis(ms.into())),
+            close_within: options.parsed::<u32>("close-timeout")?.map_or(CLOSE_TIMEOUT, |ms| Duration::from_millis(ms.into())),
             config,
         })
     }
@@ -120,30 +120,30 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let consumer = tokio::select! {
-        consumer = connect::reach_or_begin::<Consumer>(session, &request.config, None) => {
-            super::or_go_on(session, consumer.map_err(connect::unwrapped))?
+        consumer = connect::connect_or_defer::<Consumer>(session, &request.config, None) => {
+            super::or_continue(session, consumer.map_err(connect::unwrapped))?
         }
         exit = signals.next() => return Ok(exit),
     };
     let events = Events::start(session);
-    let teller = events.teller().clone();
-    teller.tell("startup_complete", json!({}));
+    let emitter = events.emitter().clone();
+    emitter.tell("startup_complete", json!({}));
     let Some(consumer) = consumer else {
         // Kafka's consumer would continue to try, so the tool waits for a signal.
         let exit = signals.next().await;
-        teller.tell("shutdown_requested", json!({}));
-        teller.tell("shutdown_complete", json!({}));
+        emitter.tell("shutdown_requested", json!({}));
+        emitter.tell("shutdown_complete", json!({}));
         events.finish(session)?;
         return Ok(exit);
     };
-    let listening = teller.clone();
+    let listening = emitter.clone();
     consumer.set_rebalance_listener(Box::new(move |event| match event {
-        RebalanceEvent::Assigned(partitions) => listening.tell("partitions_assigned", places(partitions)),
+        RebalanceEvent::Assigned(partitions) => listening.tell("partitions_assigned", partitions_json(partitions)),
         // Listeners without a separate method for lost partitions get them as revoked ones.
-        RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => listening.tell("partitions_revoked", places(partitions)),
+        RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => listening.tell("partitions_revoked", partitions_json(partitions)),
     }));
     let outcome = read(request, &consumer, &events, &mut signals).await;
-    let requested = || teller.tell("shutdown_requested", json!({}));
+    let requested = || emitter.tell("shutdown_requested", json!({}));
     let is_interrupted = matches!(outcome, Ok(Some(_)));
     if is_interrupted {
         requested();
@@ -151,14 +151,14 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     // In Kafka's consumer, leaving the group revokes its partitions too.
     let given_up = consumer.assignment();
     if !given_up.is_empty() {
-        teller.tell("partitions_revoked", places(&given_up));
+        emitter.tell("partitions_revoked", partitions_json(&given_up));
     }
     tokio::select! {
         closed = consumer.close(request.close_within) => if let Err(error) = closed { session.warn(error) },
         // A second Ctrl-C ends the tool immediately.
         _ = signals.next() => {}
     }
-    teller.tell("shutdown_complete", json!({}));
+    emitter.tell("shutdown_complete", json!({}));
     if !is_interrupted {
         requested();
     }
@@ -175,12 +175,12 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     }
 }
 
-fn places(partitions: &[TopicPartition]) -> Value {
-    json!({"partitions": partitions.iter().map(|partition| place(partition, [])).collect::<Vec<_>>()})
+fn partitions_json(partitions: &[TopicPartition]) -> Value {
+    json!({"partitions": partitions.iter().map(|partition| partition_json(partition, [])).collect::<Vec<_>>()})
 }
 
 /// Returns a partition as JSON, with more fields after it.
-fn place<const N: usize>(partition: &TopicPartition, more: [(&str, i64); N]) -> Value {
+fn partition_json<const N: usize>(partition: &TopicPartition, more: [(&str, i64); N]) -> Value {
     let mut place = json!({"topic": partition.topic, "partition": partition.partition});
     for (name, number) in more {
         place[name] = json!(number);
@@ -190,7 +190,7 @@ fn place<const N: usize>(partition: &TopicPartition, more: [(&str, i64); N]) -> 
 
 /// Consumes until the record limit, a closed stdout or a signal. Returns the signal's exit code.
 async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: &mut Signals) -> Result<Option<Exit>, ConsumerError> {
-    let teller = events.teller();
+    let emitter = events.emitter();
     consumer.subscribe([request.topic.as_str()])?;
     let mut left = request.max_messages.unwrap_or(usize::MAX);
     loop {
@@ -198,17 +198,17 @@ async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: 
             biased;
             exit = signals.next() => return Ok(Some(exit)),
             () = std::future::ready(()), if left == 0 || events.is_broken() => return Ok(None),
-            records = consumer.poll(POLL) => records?,
+            records = consumer.poll(POLL_TIMEOUT) => records?,
         };
         if records.is_empty() {
             continue;
         }
         let wanted = left;
-        let offsets = tell_records(teller, &records, request.verbose, &mut left);
+        let offsets = emit_records(emitter, &records, request.verbose, &mut left);
         if !request.commits {
             // Auto-commit uses the positions, so they must not be past what was printed.
             let printed = if events.is_broken() { 0 } else { wanted - left };
-            for run in records[printed..].chunk_by(are_of_one_partition).rev() {
+            for run in records[printed..].chunk_by(same_partition).rev() {
                 // This fails only for a partition that is lost, which is not committed either.
                 let _ = consumer.seek(&TopicPartition::new(&*run[0].topic, run[0].partition), run[0].offset);
             }
@@ -217,8 +217,8 @@ async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: 
                 Ok(committed) => committed,
                 Err(exit) => return Ok(Some(exit)),
             };
-            let offsets: Vec<Value> = offsets.iter().map(|(partition, next)| place(partition, [("offset", next.offset)])).collect();
-            teller.tell(
+            let offsets: Vec<Value> = offsets.iter().map(|(partition, next)| partition_json(partition, [("offset", next.offset)])).collect();
+            emitter.tell(
                 "offsets_committed",
                 match committed {
                     Ok(()) => json!({"offsets": offsets, "success": true}),
@@ -229,31 +229,31 @@ async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: 
     }
 }
 
-fn are_of_one_partition(one: &ConsumerRecord, other: &ConsumerRecord) -> bool {
+fn same_partition(one: &ConsumerRecord, other: &ConsumerRecord) -> bool {
     one.partition == other.partition && one.topic == other.topic
 }
 
 /// Prints events for at most `left` records. Returns the offsets after them.
-fn tell_records(
-    teller: &Teller,
+fn emit_records(
+    emitter: &Emitter,
     records: &[ConsumerRecord],
     verbose: bool,
     left: &mut usize,
 ) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
     let mut offsets = BTreeMap::new();
     let mut partitions = Vec::new();
-    for run in records.chunk_by(are_of_one_partition) {
+    for run in records.chunk_by(same_partition) {
         let run = &run[..run.len().min(*left)];
         let (Some(first), Some(last)) = (run.first(), run.last()) else { break };
         *left -= run.len();
         let partition = TopicPartition::new(&*first.topic, first.partition);
         let summary = [("count", run.len() as i64), ("minOffset", first.offset), ("maxOffset", last.offset)];
-        partitions.push(place(&partition, summary));
+        partitions.push(partition_json(&partition, summary));
         offsets.insert(partition, OffsetAndMetadata::from(last.offset + 1));
         for record in run.iter().filter(|_| verbose) {
-            super::tell_record(teller, record);
+            super::emit_record(emitter, record);
         }
     }
-    teller.tell("records_consumed", json!({"count": records.len(), "partitions": partitions}));
+    emitter.tell("records_consumed", json!({"count": records.len(), "partitions": partitions}));
     offsets
 }

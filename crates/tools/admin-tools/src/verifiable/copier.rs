@@ -160,7 +160,7 @@ struct Copier<'a> {
 impl<'a> Copier<'a> {
     async fn start(session: &mut Session, request: &'a Request) -> anyhow::Result<Copier<'a>> {
         let producer =
-            connect::reach_or_begin::<Producer>(session, &request.producer, Some(connect::call_limit(&request.producer))).await?;
+            connect::connect_or_defer::<Producer>(session, &request.producer, Some(connect::call_limit(&request.producer))).await?;
         if !session.compat() {
             // The consumer would auto-create a misspelt topic, and an empty copy would succeed.
             let topic = &request.input.topic;

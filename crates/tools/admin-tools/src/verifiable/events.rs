@@ -1,6 +1,6 @@
 //! Writes events to standard output, in the order in which they are reported.
 //!
-//! Invariant: an event is written when [`Teller::tell`] returns. So a slow reader blocks the
+//! Invariant: an event is written when [`Emitter::tell`] returns. So a slow reader blocks the
 //! client, as in Kafka's tools, and a killed tool has printed all that it has confirmed.
 
 use std::io::{self, Write};
@@ -13,11 +13,11 @@ use ottla_wire::internal::sync::Mutex;
 use serde_json::{Map, Value, json};
 
 /// Holds standard output while a client runs.
-pub(super) struct Events(Teller);
+pub(super) struct Events(Emitter);
 
 /// Reports events from any task.
 #[derive(Clone)]
-pub(super) struct Teller(Arc<Output>);
+pub(super) struct Emitter(Arc<Output>);
 
 struct Output {
     out: Mutex<Box<dyn Write + Send>>,
@@ -25,7 +25,7 @@ struct Output {
     clock: SystemClock,
 }
 
-impl Teller {
+impl Emitter {
     /// Writes an event with the current time. The fields of `details` follow the time and name.
     pub(super) fn tell(&self, name: &str, details: Value) {
         let mut event = Map::from_iter([("timestamp".to_owned(), json!(self.0.clock.now_ms())), ("name".to_owned(), json!(name))]);
@@ -50,10 +50,10 @@ impl Events {
     /// Takes the session's standard output.
     pub(super) fn start(session: &mut Session) -> Events {
         let out = Mutex::new(std::mem::replace(&mut session.out, Box::new(io::sink())));
-        Events(Teller(Arc::new(Output { out, failure: OnceLock::new(), clock: SystemClock::new() })))
+        Events(Emitter(Arc::new(Output { out, failure: OnceLock::new(), clock: SystemClock::new() })))
     }
 
-    pub(super) fn teller(&self) -> &Teller {
+    pub(super) fn emitter(&self) -> &Emitter {
         &self.0
     }
 
@@ -63,12 +63,12 @@ impl Events {
     }
 
     fn failure(&self) -> Option<&io::Error> {
-        self.teller().0.failure.get()
+        self.emitter().0.failure.get()
     }
 
     /// Returns standard output to the session. Later events are dropped.
     pub(super) fn finish(self, session: &mut Session) -> io::Result<()> {
-        session.out = std::mem::replace(&mut *self.teller().out(), Box::new(io::sink()));
+        session.out = std::mem::replace(&mut *self.emitter().out(), Box::new(io::sink()));
         self.failure().map_or(Ok(()), |error| Err(io::Error::new(error.kind(), error.to_string())))
     }
 }

@@ -20,7 +20,7 @@ use ottla_cli::session::Session;
 use ottla_client::consumer::ConsumerRecord;
 use serde_json::json;
 
-use events::Teller;
+use events::Emitter;
 
 pub use consumer::TOOL as CONSUMER;
 pub use copier::TOOL as COPIER;
@@ -60,7 +60,7 @@ fn former_config(session: &mut Session, options: &Options, former: &str) -> anyh
     Ok(())
 }
 
-fn tell_record(teller: &Teller, record: &ConsumerRecord) {
+fn emit_record(teller: &Emitter, record: &ConsumerRecord) {
     let text = |bytes: Option<&[u8]>| bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     let details = json!({
         "key": text(record.key.as_deref()),
@@ -74,7 +74,7 @@ fn tell_record(teller: &Teller, record: &ConsumerRecord) {
 
 /// Returns the connected client. Compatibility mode returns `None` after a failed connection,
 /// because Kafka's tool continues as long as the addresses resolve.
-fn or_go_on<T>(session: &mut Session, connected: Result<T, impl Into<anyhow::Error>>) -> anyhow::Result<Option<T>> {
+fn or_continue<T>(session: &mut Session, connected: Result<T, impl Into<anyhow::Error>>) -> anyhow::Result<Option<T>> {
     match connected.map_err(Into::into) {
         Ok(client) => Ok(Some(client)),
         Err(error) if session.compat() && !connect::is_unresolvable(&error) => {

@@ -22,12 +22,12 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::events::{Events, Teller};
+use super::events::{Events, Emitter};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-producer", parser: Parser::Argparse4j, command, run };
 
 /// The time limit for delivering the last records, which is the same as in Kafka's tool.
-const CLOSE_WITHIN: Duration = Duration::from_secs(3600);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 fn command() -> Command {
     let command = args::command("kafka-verifiable-producer", "Produce increasing integers and print acknowledgements as JSON")
@@ -116,15 +116,15 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let started = Instant::now();
     let producer = tokio::select! {
-        producer = connect::reach_or_begin::<Producer>(session, config, Some(connect::call_limit(config))) => super::or_go_on(session, producer)?,
+        producer = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_limit(config))) => super::or_continue(session, producer)?,
         exit = signals.next() => return Ok(exit),
     };
     let events = Events::start(session);
-    events.teller().tell("startup_complete", json!({}));
-    let mut sending = Sending {
+    events.emitter().tell("startup_complete", json!({}));
+    let mut sending = SendLoop {
         request,
         producer: producer.as_ref(),
-        teller: events.teller().clone(),
+        emitter: events.emitter().clone(),
         sent: 0,
         acked: Arc::default(),
         max_block: config.millis("max.block.ms"),
@@ -136,17 +136,17 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
     };
     if let Some(producer) = &producer {
         tokio::select! {
-            _ = producer.close(CLOSE_WITHIN) => {}
+            _ = producer.close(CLOSE_TIMEOUT) => {}
             // A second Ctrl-C ends the tool immediately.
             _ = signals.next() => {}
         }
     }
     let (sent, acked) = (sending.sent, sending.acked.load(Ordering::Relaxed));
     drop(sending);
-    events.teller().tell("shutdown_complete", json!({}));
+    events.emitter().tell("shutdown_complete", json!({}));
     let seconds = started.elapsed().as_secs_f64();
     let summary = json!({"sent": sent, "acked": acked, "target_throughput": request.throughput, "avg_throughput": acked as f64 / seconds});
-    events.teller().tell("tool_data", summary);
+    events.emitter().tell("tool_data", summary);
     drop(producer);
     events.finish(session)?;
     Ok(match interrupted {
@@ -156,11 +156,11 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
     })
 }
 
-struct Sending<'a> {
+struct SendLoop<'a> {
     request: &'a Request,
     /// `None` if no broker answers. Then each record fails separately, as in Kafka's tool.
     producer: Option<&'a Producer>,
-    teller: Teller,
+    emitter: Emitter,
     sent: u64,
     acked: Arc<AtomicU64>,
     /// How long to wait for topic metadata.
@@ -168,7 +168,7 @@ struct Sending<'a> {
     clock: SystemClock,
 }
 
-impl Sending<'_> {
+impl SendLoop<'_> {
     /// Sends all records, or stops when standard output is closed.
     async fn all(&mut self, started: Instant, is_broken: impl Fn() -> bool) {
         let start_ms = self.clock.now_ms();
@@ -196,7 +196,7 @@ impl Sending<'_> {
         let (key, value) = self.request.record(self.sent);
         self.sent += 1;
         let topic = self.request.topic.as_str();
-        let (teller, acked) = (self.teller.clone(), Arc::clone(&self.acked));
+        let (emitter, acked) = (self.emitter.clone(), Arc::clone(&self.acked));
         let max_block = self.max_block;
         let told = (topic.to_owned(), key.clone(), value.clone());
         let callback = move |outcome: Result<RecordMetadata, ClientError>| match outcome {
@@ -206,9 +206,9 @@ impl Sending<'_> {
                 let place = json!({
                     "key": key, "value": value, "offset": offset.unwrap_or(-1), "topic": topic_partition.topic, "partition": topic_partition.partition,
                 });
-                teller.tell("producer_send_success", place);
+                emitter.tell("producer_send_success", place);
             }
-            Err(error) => failed(&teller, &told, &error, max_block),
+            Err(error) => failed(&emitter, &told, &error, max_block),
         };
         let record = ProducerRecord {
             topic,
@@ -225,13 +225,13 @@ impl Sending<'_> {
             }
         };
         if let Err(error) = accepted {
-            failed(&self.teller, &(topic.to_owned(), key, value), &error, max_block);
+            failed(&self.emitter, &(topic.to_owned(), key, value), &error, max_block);
         }
     }
 }
 
 /// Reports an undelivered record with Kafka's exception class and message.
-fn failed(teller: &Teller, (topic, key, value): &(String, Option<String>, String), error: &ClientError, max_block: Duration) {
+fn failed(emitter: &Emitter, (topic, key, value): &(String, Option<String>, String), error: &ClientError, max_block: Duration) {
     const TIMEOUT: &str = "TimeoutException";
     let not_present = format!("Topic {topic} not present in metadata after {} ms.", max_block.as_millis());
     let (exception, message) = match (error.code(), error) {
@@ -243,7 +243,7 @@ fn failed(teller: &Teller, (topic, key, value): &(String, Option<String>, String
         (code, error) => (code.map_or(TIMEOUT, |code| code.exception()), error.to_string()),
     };
     let exception = format!("class org.apache.kafka.common.errors.{exception}");
-    teller.tell("producer_send_error", json!({"topic": topic, "key": key, "value": value, "exception": exception, "message": message}));
+    emitter.tell("producer_send_error", json!({"topic": topic, "key": key, "value": value, "exception": exception, "message": message}));
 }
 
 #[cfg(test)]
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_come_again_and_values_do_not() {
+    fn keys_repeat_and_values_are_unique() {
         let repeating = request("--topic t --repeating-keys 2 --value-prefix 7");
         let records: Vec<_> = (0..3).map(|number| repeating.record(number)).collect();
         let record = |key: &str, value: &str| (Some(key.to_owned()), value.to_owned());

@@ -26,14 +26,14 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use super::ack_pattern::AckPattern;
-use super::events::{Events, Teller};
+use super::events::{Events, Emitter};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-share-consumer", parser: Parser::Argparse4j, command, run };
 
 /// The time limit for leaving the group, which is the same as in Kafka's consumer.
-const CLOSE_WITHIN: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one poll waits before the next one begins.
-const POLL: Duration = Duration::from_secs(5);
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn command() -> Command {
     let command = args::command("kafka-verifiable-share-consumer", "Consume a topic in a share group and print events as JSON")
@@ -112,7 +112,7 @@ impl Request {
         })
     }
 
-    fn is_enough(&self, acknowledged: &Acknowledged) -> bool {
+    fn limit_reached(&self, acknowledged: &Acknowledged) -> bool {
         self.max_messages.is_some_and(|max| acknowledged.count.load(Ordering::Relaxed) >= max)
     }
 }
@@ -121,7 +121,7 @@ impl Request {
 #[derive(Default)]
 struct Acknowledged {
     count: AtomicU64,
-    news: Notify,
+    changed: Notify,
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
@@ -136,14 +136,14 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let consumer = tokio::select! {
-        consumer = connect::reach_or_begin::<ShareConsumer>(session, &request.consumer, None) => consumer.map_err(unwrapped)?,
+        consumer = connect::connect_or_defer::<ShareConsumer>(session, &request.consumer, None) => consumer.map_err(unwrapped)?,
         exit = signals.next() => return Ok(exit),
     };
     let events = Events::start(session);
-    let teller = events.teller().clone();
-    teller.tell("startup_complete", json!({}));
+    let emitter = events.emitter().clone();
+    emitter.tell("startup_complete", json!({}));
     let acknowledged = Arc::<Acknowledged>::default();
-    let (listening, counting) = (teller.clone(), Arc::clone(&acknowledged));
+    let (listening, counting) = (emitter.clone(), Arc::clone(&acknowledged));
     let pattern = request.pattern.clone();
     consumer.set_acknowledgement_commit_callback(Some(Box::new(move |partition, stretches, outcome| {
         let offsets: Vec<i64> = stretches.iter().flat_map(|(first, last)| *first..=*last).collect();
@@ -163,23 +163,23 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         if outcome.is_ok() {
             counting.count.fetch_add(count, Ordering::Relaxed);
         }
-        counting.news.notify_one();
+        counting.changed.notify_one();
     })));
     let outcome = read(request, &consumer, &events, &acknowledged, &mut signals).await;
     // Kafka has this event from 4.4 on.
     if matches!(outcome, Ok(Some(_))) && !session.compat() {
-        teller.tell("shutdown_requested", json!({}));
+        emitter.tell("shutdown_requested", json!({}));
     }
     if !events.is_broken() && outcome.is_ok() {
         // No further poll acknowledges the records that were printed last.
         consumer.commit_async();
     }
     tokio::select! {
-        () = consumer.close(CLOSE_WITHIN) => {}
+        () = consumer.close(CLOSE_TIMEOUT) => {}
         // A second Ctrl-C ends the tool immediately.
         _ = signals.next() => {}
     }
-    teller.tell("shutdown_complete", json!({}));
+    emitter.tell("shutdown_complete", json!({}));
     drop(consumer);
     events.finish(session)?;
     match outcome {
@@ -201,28 +201,28 @@ async fn read(
     acknowledged: &Acknowledged,
     signals: &mut Signals,
 ) -> Result<Option<Exit>, ShareConsumerError> {
-    let teller = events.teller();
+    let emitter = events.emitter();
     if let Some(reset) = &request.reset {
         match signals.let_finish(Duration::from_secs(1), set_reset(request, consumer, reset)).await {
             Ok(set) => set?,
             Err(exit) => return Ok(Some(exit)),
         }
-        teller.tell("offset_reset_strategy_set", json!({"offsetResetStrategy": reset}));
+        emitter.tell("offset_reset_strategy_set", json!({"offsetResetStrategy": reset}));
     }
     consumer.subscribe([request.topic.as_str()]);
     loop {
         let records = tokio::select! {
             biased;
             exit = signals.next() => return Ok(Some(exit)),
-            () = std::future::ready(()), if request.is_enough(acknowledged) || events.is_broken() => return Ok(None),
-            records = consumer.poll(POLL) => records?,
+            () = std::future::ready(()), if request.limit_reached(acknowledged) || events.is_broken() => return Ok(None),
+            records = consumer.poll(POLL_TIMEOUT) => records?,
             // The acknowledgement that this poll sent may have been the last one needed.
-            () = acknowledged.news.notified() => continue,
+            () = acknowledged.changed.notified() => continue,
         };
         if records.is_empty() {
             continue;
         }
-        tell_records(teller, &records, request.verbose);
+        emit_records(emitter, &records, request.verbose);
         if let Some(pattern) = request.pattern.as_ref().filter(|_| !events.is_broken()) {
             for it in &records {
                 consumer.acknowledge(it, pattern.choose(it.record.partition, it.record.offset))?;
@@ -232,7 +232,7 @@ async fn read(
             _ if events.is_broken() => return Ok(None),
             Mode::Auto => {}
             Mode::Sync => {
-                let outcomes = match signals.let_finish(CLOSE_WITHIN, consumer.commit_sync(CLOSE_WITHIN)).await {
+                let outcomes = match signals.let_finish(CLOSE_TIMEOUT, consumer.commit_sync(CLOSE_TIMEOUT)).await {
                     Ok(outcomes) => outcomes,
                     Err(exit) => return Ok(Some(exit)),
                 };
@@ -253,7 +253,7 @@ async fn set_reset(request: &Request, consumer: &ShareConsumer, reset: &str) -> 
     altered.into_values().collect()
 }
 
-fn tell_records(teller: &Teller, records: &[ShareRecord], verbose: bool) {
+fn emit_records(emitter: &Emitter, records: &[ShareRecord], verbose: bool) {
     let mut offsets: BTreeMap<(&str, i32), Vec<i64>> = BTreeMap::new();
     for ShareRecord { record, .. } in records {
         offsets.entry((&*record.topic, record.partition)).or_default().push(record.offset);
@@ -264,7 +264,7 @@ fn tell_records(teller: &Teller, records: &[ShareRecord], verbose: bool) {
     };
     let partitions: Vec<Value> = offsets.into_iter().map(summary).collect();
     for ShareRecord { record, .. } in records.iter().filter(|_| verbose) {
-        super::tell_record(teller, record);
+        super::emit_record(emitter, record);
     }
-    teller.tell("records_consumed", json!({"count": records.len(), "partitions": partitions}));
+    emitter.tell("records_consumed", json!({"count": records.len(), "partitions": partitions}));
 }

@@ -58,12 +58,12 @@ impl Commands {
         if let Some(option) = others.find(|option| options.has(option) && !command.options.contains(option)) {
             return Err(Usage(format!("{} does not take --{option}", command.name)));
         }
-        self.check_places(options, command)?;
+        self.check_positions(options, command)?;
         Ok(command.name)
     }
 
     /// Returns Kafka's error for an option on the wrong side of the subcommand.
-    fn check_places(&self, options: &Options, command: &ToolCommand) -> Result<(), Usage> {
+    fn check_positions(&self, options: &Options, command: &ToolCommand) -> Result<(), Usage> {
         let leads = |option: &&&str| options.leading.iter().any(|leading| leading == **option);
         let early = command.options.iter().find(leads);
         let late = self.shared.iter().filter(|option| options.has(option)).find(|option| !leads(option));
@@ -85,7 +85,7 @@ impl Options {
     }
 
     /// Returns an error if the arguments name both brokers and controllers.
-    pub fn one_kind_of_server(&self) -> Result<(), Usage> {
+    pub fn check_bootstrap_flags(&self) -> Result<(), Usage> {
         if !(self.has("bootstrap-server") && self.has("bootstrap-controller")) {
             return Ok(());
         }

@@ -9,18 +9,18 @@ use ottla_wire::internal::SharedSort;
 use super::OtherTools;
 
 /// A hint names at most this many tools.
-const NAMED: usize = 3;
+const MAX_TOOLS: usize = 3;
 
 /// Returns an error suffix, possibly empty, that names the tools with this or a similar option.
-pub(super) fn of_other_tools(command: &Command, name: &str, other_tools: OtherTools) -> String {
+pub(super) fn other_tools_hint(command: &Command, name: &str, other_tools: OtherTools) -> String {
     let mut others = other_tools(command.get_name());
     // A user most likely confused two tools with similar names.
     let common_words = |other: &Command| other.get_name().split('-').filter(|word| command.get_name().contains(word)).count();
     others.shared_sort_by_key(|other| Reverse(common_words(other)));
     let Some(meant) = suggest::closest(name, others.iter().flat_map(shown_options)) else { return String::new() };
     let mut owners: Vec<&str> = others.iter().filter(|other| shown_options(other).any(|it| it == meant)).map(Command::get_name).collect();
-    if owners.len() > NAMED {
-        owners.truncate(NAMED - 1);
+    if owners.len() > MAX_TOOLS {
+        owners.truncate(MAX_TOOLS - 1);
         owners.push("others");
     }
     let subject = if meant == name { "it".to_owned() } else { format!("--{meant}") };

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use clap::{Arg, Command};
 use ottla_wire::common::suggest;
 
-use super::former::{self, Read};
-use super::{OtherTools, Takes, later, letters, misplaced, pasted, takes};
+use super::legacy_flags::{self, Handling};
+use super::{OtherTools, Arity, later, short_flags, misplaced, pasted, arity};
 use crate::exit::Usage;
 
 /// A command line rewritten for clap.
@@ -31,7 +31,7 @@ fn longs(arg: &Arg) -> impl Iterator<Item = &str> {
     arg.get_long().into_iter().chain(arg.get_all_aliases().unwrap_or_default())
 }
 
-fn exactly<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+fn find_exact<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     command.get_arguments().find(|arg| longs(arg).any(|long| long == name))
 }
 
@@ -40,7 +40,7 @@ fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) ->
     if name.is_empty() {
         return Err(Usage::new("missing option name in '--='"));
     }
-    if let Some(servers) = exactly(command, "bootstrap-server").filter(|_| name == "b") {
+    if let Some(servers) = find_exact(command, "bootstrap-server").filter(|_| name == "b") {
         return Ok(servers);
     }
     let mut candidates: Vec<&Arg> = command.get_arguments().filter(|arg| longs(arg).any(|long| long.starts_with(name))).collect();
@@ -55,7 +55,7 @@ fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) ->
         [.., help] if name == "h" && help.get_id() == "help" => Ok(help),
         [] => Err(match suggest::closest(name, command.get_arguments().filter_map(Arg::get_long)) {
             Some(near) => Usage(format!("unknown option --{name}; did you mean --{near}?")),
-            None => Usage(format!("unknown option --{name}{}", misplaced::of_other_tools(command, name, other_tools))),
+            None => Usage(format!("unknown option --{name}{}", misplaced::other_tools_hint(command, name, other_tools))),
         }),
         _ => {
             let names = candidates.iter().filter_map(|arg| arg.get_long()).map(|long| format!("--{long}"));
@@ -65,15 +65,15 @@ fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) ->
 }
 
 /// Resolves an argument to its flag and attached value. Of combined short flags, returns the last.
-pub fn meant<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Option<String>)> {
+pub fn resolve_flag<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Option<String>)> {
     let mut word = word.to_owned();
     for _ in command.get_arguments() {
-        let Some((long, rest)) = letters::spelt_out(command, &word).ok()? else { break };
+        let Some((long, rest)) = short_flags::expand(command, &word).ok()? else { break };
         word = rest.unwrap_or(long);
     }
     let body = word.trim_start_matches('-');
     let (name, value) = body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value.to_owned())));
-    Some((exactly(command, name).or_else(|| abbreviated(command, name, |_| Vec::new()).ok())?, value))
+    Some((find_exact(command, name).or_else(|| abbreviated(command, name, |_| Vec::new()).ok())?, value))
 }
 
 /// Takes the word after a flag as its value. With `lenient`, a separate `=` may stand between them.
@@ -96,7 +96,7 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
             rewritten.stray.extend(args);
             break;
         }
-        if let Some((long, rest)) = letters::spelt_out(command, &word)? {
+        if let Some((long, rest)) = short_flags::expand(command, &word)? {
             word = long;
             rest.into_iter().for_each(|rest| args.push_front(rest));
         } else if !strict && let Some((plain, rest)) = pasted::flag(&word) {
@@ -112,15 +112,15 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (body, None),
         };
-        let arg = match exactly(command, name) {
+        let arg = match find_exact(command, name) {
             Some(arg) => arg,
             None if strict => return Err(Usage(format!("{name} is not a recognized option"))),
-            None => match former::read(command, name, attached.as_deref(), args.front().map(String::as_str))? {
-                Some(Read::As(arg, notice)) => {
+            None => match legacy_flags::read(command, name, attached.as_deref(), args.front().map(String::as_str))? {
+                Some(Handling::As(arg, notice)) => {
                     rewritten.notices.push(notice);
                     arg
                 }
-                Some(Read::Skipped(had_value, notice)) => {
+                Some(Handling::Skipped(had_value, notice)) => {
                     rewritten.notices.push(notice);
                     if had_value && attached.is_none() {
                         args.pop_front();
@@ -131,19 +131,19 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
             },
         };
         let long = arg.get_long().unwrap_or(name);
-        let takes = takes(arg);
+        let takes = arity(arg);
         let is_attached = attached.is_some();
         let mut value = match takes {
-            Takes::Nothing if is_attached && !strict => {
+            Arity::Nothing if is_attached && !strict => {
                 return Err(Usage(format!("--{long} takes no value; remove '={}'", attached.unwrap_or_default())));
             }
-            Takes::Nothing => None,
-            Takes::Optional => {
+            Arity::Nothing => None,
+            Arity::Optional => {
                 // jopt-simple takes a negative number as a value too.
                 let is_value = |next: &&String| next.strip_prefix('-').is_none_or(|rest| rest.parse::<u64>().is_ok());
                 attached.or_else(|| args.front().filter(is_value).is_some().then(|| args.pop_front()).flatten())
             }
-            Takes::Value | Takes::Values => match attached.or_else(|| next_value(&mut args, !strict && !pasted::is_free_text(arg))) {
+            Arity::Value | Arity::Values => match attached.or_else(|| next_value(&mut args, !strict && !pasted::is_free_text(arg))) {
                 Some(value) => Some(value),
                 None if strict => return Err(Usage(format!("Option {name} requires an argument"))),
                 None => {
@@ -157,7 +157,7 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
             meant.rest.into_iter().for_each(|rest| args.push_front(rest));
             value = Some(meant.text);
         }
-        if takes == Takes::Values {
+        if takes == Arity::Values {
             while let Some(next) = args.pop_front_if(|next| !next.starts_with('-')) {
                 rewritten.words.extend(value.replace(next).map(|value| format!("--{long}={value}")));
             }

@@ -30,14 +30,14 @@ fn rewritten(line: &str) -> Result<String, String> {
 }
 
 #[test]
-fn one_dash_two_dashes_equals_and_blank_are_the_same() {
+fn flags_accept_one_or_two_dashes_and_optional_equals() {
     for line in ["--topic t", "--topic=t", "-topic t", "-topic=t", "--topic==t", "--topic = t"] {
         assert_eq!(rewritten(line), Ok("--topic=t".into()), "{line}");
     }
 }
 
 #[test]
-fn a_needed_value_is_the_next_word_whatever_it_looks_like() {
+fn required_value_always_takes_the_next_argument() {
     assert_eq!(rewritten("--shift-by -5 --topic --list"), Ok("--shift-by=-5 --topic=--list".into()));
     assert_eq!(rewritten("--list --topic"), Err("--topic needs a value: --topic T".into()));
 }
@@ -59,7 +59,7 @@ fn a_flag_of_many_values_takes_all_words_up_to_the_next_flag() {
 }
 
 #[test]
-fn unambiguous_beginnings_are_enough_but_not_in_strict_mode() {
+fn flag_prefixes_work_except_in_strict_mode() {
     assert_eq!(rewritten("--exe"), Ok("--execute".into()));
     assert_eq!(rewritten("--topic t"), Ok("--topic=t".into()));
     assert_eq!(rewritten("--shift 3"), Ok("--shift-by=3".into()));
@@ -70,18 +70,18 @@ fn unambiguous_beginnings_are_enough_but_not_in_strict_mode() {
 }
 
 #[test]
-fn a_value_for_a_bare_flag_is_refused() {
+fn value_for_a_boolean_flag_is_rejected() {
     assert_eq!(rewritten("--execute=false"), Err("--execute takes no value; remove '=false'".into()));
 }
 
 #[test]
-fn stray_words_are_kept_apart() {
+fn non_option_arguments_are_collected_separately() {
     let result = rewrite(&sample(), &words("one --list two -- --three"), false).unwrap();
     assert_eq!((result.words, result.stray), (words("--list"), words("one two --three")));
 }
 
 #[test]
-fn what_a_web_page_made_of_a_command_line_is_read_as_it_was_meant() {
+fn typographic_dashes_and_quotes_are_normalized() {
     for line in ["—-list", "–list", "—list", "−−list", "-‑list", "\u{a0}--list", "--list\u{a0}"] {
         assert_eq!(rewritten(line), Ok("--list".into()), "{line}");
     }
@@ -130,14 +130,14 @@ fn values_are_read_by_name() {
 }
 
 #[test]
-fn a_missing_flag_is_found_in_a_stray_word() {
+fn missing_flag_error_suggests_the_positional_value() {
     let missing = |line| Options::parse(sample(), &words(line), false).unwrap().require("topic").unwrap_err().0;
     assert_eq!(missing("--list"), "--topic is missing");
     assert_eq!(missing("--list orders"), "--topic is missing; did you mean --topic orders?");
 }
 
 #[test]
-fn a_wrong_choice_names_the_right_ones() {
+fn invalid_choice_lists_the_valid_ones() {
     let error = Options::parse(sample(), &words("--output xml"), false).unwrap_err();
     assert_eq!(error.0, "--output takes plain, table or json, not 'xml'");
 }

@@ -8,7 +8,7 @@ use super::Options;
 use crate::exit::Usage;
 
 /// The flags that make a call delete or move something.
-const CHANGES: [&str; 11] = [
+const MUTATING_FLAGS: [&str; 11] = [
     "all",
     "alter",
     "application-id",
@@ -28,9 +28,9 @@ const HARMLESS: [&str; 6] = ["bootstrap-controller", "bootstrap-server", "color"
 impl Options {
     /// Returns an error if a stray word follows the value of a flag in a call that deletes or
     /// moves.
-    pub fn refuse_cut_values(&self) -> Result<(), Usage> {
+    pub fn reject_split_values(&self) -> Result<(), Usage> {
         let has = |flag: &str| !self.occurrences(&[flag]).is_empty();
-        if !CHANGES.into_iter().any(has) || has("describe") {
+        if !MUTATING_FLAGS.into_iter().any(has) || has("describe") {
             return Ok(());
         }
         for (at, word) in &self.stray_after {

@@ -24,7 +24,7 @@ use crate::progress::Boxed;
 use crate::session::{NOTICE_AFTER, Session};
 use crate::terminal::printable;
 
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
 /// The first attempt may take this long even if the tool's limit is shorter. A consumer's limit is
 /// about records, and must not keep it from reaching a broker that runs.
 const FIRST_ATTEMPT: Duration = Duration::from_secs(5);
@@ -117,13 +117,13 @@ pub fn call_limit(config: &ClientConfig) -> Duration {
 
 /// Connects a client. Waits for the cluster as long as one call may take.
 pub async fn reach<C: Client>(session: &Session, config: &ClientConfig) -> Result<C, C::Error> {
-    reach_within(session, config, Some(call_limit(config))).await
+    connect_within(session, config, Some(call_limit(config))).await
 }
 
 /// Connects a client, retrying until `--timeout`, else `limit`, else indefinitely. Returns the
 /// error of the last attempt.
-pub async fn reach_within<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
-    let config = &limited(session, config);
+pub async fn connect_within<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
+    let config = &with_timeout(session, config);
     // The upper bound keeps the deadline within the range of the clock.
     let limit = session.wait_limit().or(limit).map(|limit| limit.min(Duration::from_secs(u32::MAX.into())));
     let began = Instant::now();
@@ -141,7 +141,7 @@ pub async fn reach_within<C: Client>(session: &Session, config: &ClientConfig, l
         if let Ok(client) = &outcome {
             session.track_reachability(client.cluster_handle(), crate::advertised::FLAG);
         }
-        let Some(cause) = outcome.as_ref().err().and_then(C::cause).filter(|cause| may_pass(session, cause)) else { return outcome };
+        let Some(cause) = outcome.as_ref().err().and_then(C::cause).filter(|cause| is_transient(session, cause)) else { return outcome };
         if limit.is_some_and(|limit| began.elapsed() >= limit) {
             return outcome;
         }
@@ -152,7 +152,7 @@ pub async fn reach_within<C: Client>(session: &Session, config: &ClientConfig, l
             let _ = writeln!(io::stderr(), "{}: {}; trying again {how_long}", session.program(), printable(&cause.to_string()));
         }
         let next = async {
-            sleep_until(Instant::now() + PAUSES.exact(failures)).await;
+            sleep_until(Instant::now() + BACKOFF.exact(failures)).await;
             C::open(config).await
         };
         outcome = match limit {
@@ -163,15 +163,15 @@ pub async fn reach_within<C: Client>(session: &Session, config: &ClientConfig, l
     }
 }
 
-/// Like [`reach_within`], for tools that start without a broker in Kafka. Compatibility mode
+/// Like [`connect_within`], for tools that start without a broker in Kafka. Compatibility mode
 /// returns a lazily connecting client, so that single records fail rather than the whole command.
-pub async fn reach_or_begin<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
+pub async fn connect_or_defer<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
     if !session.compat() {
-        return reach_within(session, config, limit).await;
+        return connect_within(session, config, limit).await;
     }
-    let config = limited(session, config);
+    let config = with_timeout(session, config);
     match C::open(&config).await {
-        Err(error) if C::cause(&error).is_some_and(|cause| may_pass(session, cause)) => C::open(&config.connecting_later()).await,
+        Err(error) if C::cause(&error).is_some_and(|cause| is_transient(session, cause)) => C::open(&config.connecting_later()).await,
         outcome => outcome,
     }
 }
@@ -186,7 +186,7 @@ fn get_secret(config: &ClientConfig, deadline: Option<Instant>) -> Boxed<'_, Res
 }
 
 /// Returns the configuration with the limit that `--timeout` sets for each call.
-fn limited(session: &Session, config: &ClientConfig) -> ClientConfig {
+fn with_timeout(session: &Session, config: &ClientConfig) -> ClientConfig {
     match session.wait_limit() {
         Some(limit) => config.clone().with_wait_limit(limit),
         None => config.clone(),
@@ -194,7 +194,7 @@ fn limited(session: &Session, config: &ClientConfig) -> ClientConfig {
 }
 
 /// Returns whether a cluster that is still starting can be the reason for this error.
-fn may_pass(session: &Session, error: &ClientError) -> bool {
+fn is_transient(session: &Session, error: &ClientError) -> bool {
     match error {
         _ if error.authentication().is_some() => false,
         // The user may have meant another cluster, so wait for localhost only with `--timeout`.
@@ -203,10 +203,10 @@ fn may_pass(session: &Session, error: &ClientError) -> bool {
         ClientError::Connect(failures) if session.compat() && has_no_address(failures) => false,
         ClientError::Connect(failures) => {
             // A host name can have several addresses. A permanent error at one counts for all.
-            let hopeless: BTreeSet<&str> = failures.failures.iter().filter(|it| is_hopeless(&it.error)).map(|it| &*it.server).collect_set();
+            let hopeless: BTreeSet<&str> = failures.failures.iter().filter(|it| is_permanent(&it.error)).map(|it| &*it.server).collect_set();
             failures.failures.iter().any(|failure| !hopeless.contains(&*failure.server))
         }
-        ClientError::Request(RequestError::Disconnected { reason, .. }) => reason.is_broken_off(),
+        ClientError::Request(RequestError::Disconnected { reason, .. }) => reason.is_transient(),
         ClientError::Request(RequestError::TimedOut { .. }) | ClientError::TimedOut { .. } => true,
         _ => false,
     }
@@ -214,9 +214,9 @@ fn may_pass(session: &Session, error: &ClientError) -> bool {
 
 /// Returns whether the peer responded with a permanent error. A port that only closes connections
 /// does not count, because a container's port proxy does that until the broker listens.
-fn is_hopeless(error: &ConnectError) -> bool {
+fn is_permanent(error: &ConnectError) -> bool {
     match error {
-        ConnectError::Disconnected(reason) => !reason.is_broken_off(),
+        ConnectError::Disconnected(reason) => !reason.is_transient(),
         ConnectError::Malformed(_) => true,
         ConnectError::Resolve(_) | ConnectError::Io(_) | ConnectError::TimedOut(_) | ConnectError::Refused(_) => false,
     }

@@ -28,7 +28,7 @@ impl Layout<'_> {
     pub(super) fn full(&self) -> String {
         let page = self.page;
         let flags = self.command.clone().help_template("{all-args}").term_width(self.width).render_long_help();
-        let flags = if self.color { terminal::own(flags.ansi().to_string().trim_end()) } else { flags.to_string() };
+        let flags = if self.color { terminal::trusted(flags.ansi().to_string().trim_end()) } else { flags.to_string() };
         let paragraph = |text: &String| {
             let lines = text.lines().map(|line| if line.starts_with("  ") { line.to_owned() } else { self.prose(line) });
             lines.collect::<Vec<_>>().join("\n")

@@ -23,7 +23,7 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::Api;
 
 use super::addresses::{self, Addresses};
-use super::clusters::{COMMON_IDS, Clusters, Seen};
+use super::clusters::{COMMON_IDS, ClusterCache, ClusterInfo};
 use super::store::{Entry, Profiles};
 use crate::consent::Consent;
 use crate::local_broker::LocalBroker;
@@ -45,7 +45,7 @@ pub(crate) struct ChosenProfile<'a> {
 
 /// A profile, with its cluster's cached id and addresses.
 #[derive(Clone, Debug)]
-struct Known {
+struct KnownProfile {
     name: String,
     read_only: bool,
     ask_first: bool,
@@ -55,18 +55,18 @@ struct Known {
     cluster_id: Option<String>,
 }
 
-impl Known {
-    fn new(name: &str, entry: &Entry, mut properties: BTreeMap<String, String>, clusters: &BTreeMap<String, Seen>) -> Known {
+impl KnownProfile {
+    fn new(name: &str, entry: &Entry, mut properties: BTreeMap<String, String>, clusters: &BTreeMap<String, ClusterInfo>) -> KnownProfile {
         // A profile describes a cluster, so it does not select a consumer group.
         properties.remove("group.id");
         let own = addresses::of(&properties).unwrap_or_default();
         let seen = clusters.get(&route(&properties)).cloned().unwrap_or_default();
         let addresses = Addresses::parse(&format!("{own},{}", seen.nodes.join(",")));
-        Known { name: name.to_owned(), read_only: entry.read_only, ask_first: entry.ask_first, properties, addresses, cluster_id: seen.id }
+        KnownProfile { name: name.to_owned(), read_only: entry.read_only, ask_first: entry.ask_first, properties, addresses, cluster_id: seen.id }
     }
 
     /// Returns whether the cluster's id is known and is not a widely shared default.
-    fn has_own_id(&self) -> bool {
+    fn has_unique_id(&self) -> bool {
         self.cluster_id.as_deref().is_some_and(|id| !COMMON_IDS.contains(&id))
     }
 
@@ -93,20 +93,20 @@ impl Known {
     }
 
     /// Returns whether the cluster at `given` is this profile's. `met` is its identity, if known.
-    fn is_of(&self, given: &Addresses, met: Option<&Seen>) -> bool {
+    fn is_of(&self, given: &Addresses, met: Option<&ClusterInfo>) -> bool {
         let nodes = Addresses::parse(&met.map(|met| met.nodes.join(",")).unwrap_or_default());
         if met.is_some_and(|met| met.id.is_some() && met.id == self.cluster_id)
-            && (self.has_own_id() || self.addresses.contains_any(&nodes) || self.addresses.shares_remote_host(&nodes))
+            && (self.has_unique_id() || self.addresses.contains_any(&nodes) || self.addresses.shares_remote_host(&nodes))
         {
             return true;
         }
         let own = Addresses::parse(addresses::of(&self.properties).unwrap_or_default());
-        own.contains_any(given) || own.contains_any(&nodes) || (met.is_some() && !self.has_own_id() && own.resolves_like(given))
+        own.contains_any(given) || own.contains_any(&nodes) || (met.is_some() && !self.has_unique_id() && own.resolves_like(given))
     }
 
     /// Returns whether a client of this profile may follow its cluster's advertised addresses to the
     /// cluster of `other` without noticing, because the cluster ids do not tell them apart.
-    fn may_be_misrouted_to(&self, other: &Known, met: &Seen) -> bool {
+    fn may_be_misrouted_to(&self, other: &KnownProfile, met: &ClusterInfo) -> bool {
         let is_checked = self.properties.get("metadata.cluster.check.enable").is_none_or(|value| !value.eq_ignore_ascii_case("false"));
         let is_undetectable = match (met.id.as_deref(), other.cluster_id.as_deref()) {
             (Some(id), Some(other_id)) if id != other_id => !is_checked,
@@ -125,10 +125,10 @@ impl Known {
 /// The cluster that a client has connected to, and the profile that guards it. It is reset if
 /// another cluster appears at the bootstrap address.
 #[derive(Default)]
-struct Reached(Mutex<Option<(Seen, OnceLock<Option<Known>>)>>);
+struct ConnectedCluster(Mutex<Option<(ClusterInfo, OnceLock<Option<KnownProfile>>)>>);
 
-impl Reached {
-    fn meet(&self, met: Seen) {
+impl ConnectedCluster {
+    fn meet(&self, met: ClusterInfo) {
         let mut state = self.0.lock();
         if state.as_ref().is_none_or(|(known, _)| met.id.is_some() && met.id != known.id) {
             *state = Some((met, OnceLock::new()));
@@ -139,8 +139,8 @@ impl Reached {
     /// has responded. `find` is deferred until the first change, because it may need DNS lookups.
     fn check(
         &self,
-        find: impl FnOnce(&Seen) -> Option<Known>,
-        allows: impl FnOnce(&Known) -> Result<(), String>,
+        find: impl FnOnce(&ClusterInfo) -> Option<KnownProfile>,
+        allows: impl FnOnce(&KnownProfile) -> Result<(), String>,
     ) -> Option<Result<(), String>> {
         let state = self.0.lock();
         let (met, profile) = state.as_ref()?;
@@ -150,12 +150,12 @@ impl Reached {
 
 /// The selected profile and the guarded profiles of one invocation.
 pub(crate) struct Choice {
-    chosen: Option<(Known, ChosenBy)>,
+    chosen: Option<(KnownProfile, ChosenBy)>,
     /// All profiles that have a guard, the read-only ones first.
-    guarded: Vec<Known>,
+    guarded: Vec<KnownProfile>,
     /// With `KAFKA_CLI_COMPAT` a profile gives its properties only if `--profile` names it.
     is_compat: bool,
-    clusters: Clusters,
+    clusters: ClusterCache,
     consent: Arc<Consent>,
     local_broker: Option<Arc<LocalBroker>>,
     /// Whether `KAFKA_BOOTSTRAP_SERVERS` is set but empty.
@@ -173,22 +173,22 @@ impl Choice {
             Err(error) if is_as_kafka && error.is::<std::io::Error>() => Profiles::default(),
             profiles => profiles?,
         };
-        let clusters = Clusters::of(session);
+        let clusters = ClusterCache::of(session);
         let seen = if profiles.profiles.is_empty() { BTreeMap::new() } else { clusters.load() };
         let variable = session.variable("KAFKA_PROFILE").filter(|name| !name.is_empty());
         let names = [(asked, ChosenBy::Flag), (variable, ChosenBy::Variable), (profiles.current.as_deref(), ChosenBy::Use)];
         let lenient =
-            |name: &str, entry: &Entry| Known::new(name, entry, entry.merged().unwrap_or_else(|_| entry.properties.clone()), &seen);
+            |name: &str, entry: &Entry| KnownProfile::new(name, entry, entry.merged().unwrap_or_else(|_| entry.properties.clone()), &seen);
         let chosen = match names.into_iter().find_map(|(name, by)| Some((name?, by))) {
             Some((name, by)) if is_as_kafka => profiles.profiles.get(name).map(|entry| (lenient(name, entry), by)),
             Some((name, by)) => {
                 let entry = profiles.get(name)?;
-                Some((Known::new(name, entry, entry.merged()?, &seen), by))
+                Some((KnownProfile::new(name, entry, entry.merged()?, &seen), by))
             }
             None => None,
         };
         let guarded = profiles.profiles.iter().filter(|(_, entry)| entry.read_only || entry.ask_first);
-        let mut guarded: Vec<Known> = guarded.map(|(name, entry)| lenient(name, entry)).collect();
+        let mut guarded: Vec<KnownProfile> = guarded.map(|(name, entry)| lenient(name, entry)).collect();
         guarded.shared_sort_by_key(|profile| !profile.read_only);
         let (consent, local_broker) = (Arc::clone(session.consent()), session.local_broker().cloned());
         let has_empty_variable = session.variable("KAFKA_BOOTSTRAP_SERVERS").is_some_and(|servers| servers.trim().is_empty());
@@ -244,14 +244,14 @@ impl Choice {
 
     /// See [`super::allows_service_change`].
     pub(super) fn allows_service_change(&self, cluster_id: &str, service: &str) -> Result<(), String> {
-        let is_of = |profile: &Known| profile.cluster_id.as_deref() == Some(cluster_id);
+        let is_of = |profile: &KnownProfile| profile.cluster_id.as_deref() == Some(cluster_id);
         let profile = match &self.chosen {
             Some((profile, _)) if is_of(profile) => Some(profile),
             // Without a cluster id, assume that the service belongs to this profile's cluster.
             Some((profile, by)) if *by == ChosenBy::Flag || profile.cluster_id.is_none() => {
-                self.guarded.iter().find(|other| other.name == profile.name || (other.has_own_id() && is_of(other)))
+                self.guarded.iter().find(|other| other.name == profile.name || (other.has_unique_id() && is_of(other)))
             }
-            _ => self.guarded.iter().find(|profile| profile.has_own_id() && is_of(profile)),
+            _ => self.guarded.iter().find(|profile| profile.has_unique_id() && is_of(profile)),
         };
         profile.map_or(Ok(()), |profile| profile.allows_change(format_args!("this would change {service}"), &self.consent))
     }
@@ -329,15 +329,15 @@ impl Choice {
             )),
             // Without a unique cluster id, assume that the address belongs to this profile's
             // cluster.
-            ChosenBy::Variable => Ok(self.at_other_address(given, Some(profile).filter(|profile| !profile.has_own_id()))),
+            ChosenBy::Variable => Ok(self.at_other_address(given, Some(profile).filter(|profile| !profile.has_unique_id()))),
             ChosenBy::Use => Ok(self.at_other_address(given, None)),
         }
     }
 
     /// Returns the guard for a client at the profile's own address. It also remembers the cluster.
-    fn own_guard(&self, profile: &Known, given: Option<&str>) -> ChangeGuard {
+    fn own_guard(&self, profile: &KnownProfile, given: Option<&str>) -> ChangeGuard {
         if profile.ask_first && !profile.read_only {
-            self.consent.expect_question();
+            self.consent.expect_prompt();
         }
         // A mapping on the command line may lead to any cluster.
         let is_redirected = self.connect_to.is_some() && self.connect_to.as_ref() != profile.properties.get(CONNECT_TO);
@@ -347,16 +347,16 @@ impl Choice {
             .filter(|_| !is_redirected)
             .map(|_| route(&profile.properties));
         let (profile, consent, clusters) = (profile.clone(), Arc::clone(&self.consent), self.clusters.clone());
-        let others: Vec<Known> = self.guarded.iter().filter(|other| other.name != profile.name).cloned().collect();
-        let (reached, first_id) = (Arc::new(Reached::default()), Arc::new(OnceLock::<Option<String>>::new()));
+        let others: Vec<KnownProfile> = self.guarded.iter().filter(|other| other.name != profile.name).cloned().collect();
+        let (reached, first_id) = (Arc::new(ConnectedCluster::default()), Arc::new(OnceLock::<Option<String>>::new()));
         let (answer, first_answer) = (Arc::clone(&reached), Arc::clone(&first_id));
         let guard = ChangeGuard::by_api(move |api| {
             profile.allows(api, &consent)?;
-            let find = |met: &Seen| {
+            let find = |met: &ClusterInfo| {
                 let was_replaced = first_answer.get() != Some(&met.id);
-                let is_replacement = |other: &Known| was_replaced && other.has_own_id() && other.cluster_id == met.id;
-                let is_own = profile.has_own_id() && profile.cluster_id == met.id;
-                let is_target = |other: &Known| {
+                let is_replacement = |other: &KnownProfile| was_replaced && other.has_unique_id() && other.cluster_id == met.id;
+                let is_own = profile.has_unique_id() && profile.cluster_id == met.id;
+                let is_target = |other: &KnownProfile| {
                     is_redirected
                         && !is_own
                         && route(&other.properties) != route(&profile.properties)
@@ -364,7 +364,7 @@ impl Choice {
                 };
                 others.iter().find(|other| is_replacement(other) || is_target(other) || profile.may_be_misrouted_to(other, met)).cloned()
             };
-            let allows = |other: &Known| {
+            let allows = |other: &KnownProfile| {
                 let advice = "leads to its brokers: check its bootstrap address and that cluster's advertised.listeners";
                 other.allows(api, &consent).map_err(|reason| format!("{reason}; profile '{}' {advice}", profile.name))
             };
@@ -384,23 +384,23 @@ impl Choice {
 
     /// Returns a profile without properties that enforces the guards of all profiles for the
     /// cluster at `given`. The guard of `also` always applies.
-    fn at_other_address(&self, given: Option<&str>, also: Option<&Known>) -> Profile {
+    fn at_other_address(&self, given: Option<&str>, also: Option<&KnownProfile>) -> Profile {
         if self.guarded.is_empty() {
             return Profile::default();
         }
         let given = Addresses::parse(given.unwrap_or_default());
         let (guarded, also) = (self.guarded.clone(), also.map(|profile| profile.name.clone()));
         let consent = Arc::clone(&self.consent);
-        let find = move |met: Option<&Seen>| {
+        let find = move |met: Option<&ClusterInfo>| {
             let found = guarded.iter().find(|profile| also.as_ref() == Some(&profile.name) || profile.is_of(&given, met)).cloned();
             if found.as_ref().is_some_and(|profile| !profile.read_only) {
-                consent.expect_question();
+                consent.expect_prompt();
             }
             found
         };
         let by_address = find(None);
         let name = by_address.as_ref().map(|profile| profile.name.clone()).unwrap_or_default();
-        let reached = Arc::new(Reached::default());
+        let reached = Arc::new(ConnectedCluster::default());
         let (answer, consent) = (Arc::clone(&reached), Arc::clone(&self.consent));
         let is_unchosen = self.chosen.is_none();
         let guard = ChangeGuard::by_api(move |api| {
@@ -408,7 +408,7 @@ impl Choice {
             if is_unchosen && api == Api::CreateTopics {
                 return Ok(());
             }
-            let allows = |profile: &Known| profile.allows(api, &consent);
+            let allows = |profile: &KnownProfile| profile.allows(api, &consent);
             answer.check(|met| find(Some(met)), allows).unwrap_or_else(|| by_address.as_ref().map_or(Ok(()), allows))
         });
         let guard = guard.meeting(move |id, nodes| reached.meet(seen(id, nodes)));
@@ -423,9 +423,9 @@ fn route(properties: &BTreeMap<String, String>) -> String {
     properties.get(CONNECT_TO).map_or_else(|| own.to_owned(), |mappings| format!("{own} via {mappings}"))
 }
 
-fn seen(id: Option<&str>, mut nodes: Vec<String>) -> Seen {
+fn seen(id: Option<&str>, mut nodes: Vec<String>) -> ClusterInfo {
     nodes.shared_sort();
-    Seen { id: id.filter(|id| !id.is_empty()).map(str::to_owned), nodes }
+    ClusterInfo { id: id.filter(|id| !id.is_empty()).map(str::to_owned), nodes }
 }
 
 #[cfg(test)]
@@ -455,7 +455,7 @@ mod tests {
         std::fs::write(dir.path().join("profiles.json"), PROFILES).unwrap();
         let mut environment = BTreeMap::from([("KAFKA_CONFIG_DIR".to_owned(), dir.path().display().to_string())]);
         environment.extend(variables.iter().map(|(name, value)| (name.to_string(), value.to_string())));
-        let mut session = Session::unheard(environment);
+        let mut session = Session::for_test(environment);
         if is_own {
             session.default_to_local_broker();
         }
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn the_local_broker_comes_last() {
+    fn local_broker_has_the_lowest_precedence() {
         let own = |variables: &[(&str, &str)], file: &[(&str, &str)]| address(ClientKind::Admin, true, variables, file);
         assert_eq!(own(&[], &[]), "localhost:9092");
         assert_eq!(own(&[("KAFKA_PROFILE", "bare")], &[("client.id", "you")]), "localhost:9092");
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_under_a_wrong_name_is_not_replaced_by_the_local_broker() {
+    fn misnamed_bootstrap_property_disables_the_local_fallback() {
         let with = |name: &str| address(ClientKind::Admin, true, &[], &[(name, "1")]);
         for name in ["brokers", "bootstrap.server", "spring.kafka.bootstrap-servers", "KAFKA_BOOTSTRAP_SERVERS"] {
             assert!(with(name).contains("bootstrap.servers"), "{name}");
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_was_named_without_an_address_is_not_the_local_broker() {
+    fn selecting_a_cluster_without_an_address_disables_the_local_fallback() {
         let with = |asked: Option<&str>, variables: &[(&str, &str)]| address_with_profile(asked, ClientKind::Admin, true, variables, &[]);
         assert!(with(None, &[("KAFKA_BOOTSTRAP_SERVERS", "")]).contains("KAFKA_BOOTSTRAP_SERVERS is empty"));
         assert!(with(Some("bare"), &[]).contains("profile 'bare' has no address"));

@@ -23,29 +23,29 @@ pub(super) const COMMON_IDS: [&str; 6] = [
 
 /// The id and node addresses that a cluster has reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Seen {
+pub(super) struct ClusterInfo {
     pub(super) id: Option<String>,
     /// The addresses of its nodes, sorted.
     pub(super) nodes: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Clusters {
+pub(super) struct ClusterCache {
     path: Option<PathBuf>,
 }
 
-impl Clusters {
-    pub(super) fn of(session: &Session) -> Clusters {
-        Clusters { path: store::path(session).map(|profiles| profiles.with_file_name("clusters.json")) }
+impl ClusterCache {
+    pub(super) fn of(session: &Session) -> ClusterCache {
+        ClusterCache { path: store::path(session).map(|profiles| profiles.with_file_name("clusters.json")) }
     }
 
     /// Returns the clusters by the addresses of their profiles.
-    pub(super) fn load(&self) -> BTreeMap<String, Seen> {
+    pub(super) fn load(&self) -> BTreeMap<String, ClusterInfo> {
         let bytes = self.path.as_ref().and_then(|path| std::fs::read(path).ok());
         bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
 
-    pub(super) fn remember(&self, addresses: &str, seen: &Seen) {
+    pub(super) fn remember(&self, addresses: &str, seen: &ClusterInfo) {
         let mut all = self.load();
         if let Some(path) = &self.path
             && all.insert(addresses.to_owned(), seen.clone()).as_ref() != Some(seen)

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client_properties::read_properties;
 use crate::exit::Failure;
-use crate::json_fields::refuse_repeated_fields;
+use crate::json_fields::reject_duplicate_keys;
 use crate::session::Session;
 
 /// One stored profile.
@@ -93,7 +93,7 @@ impl Profiles {
         }
         let context = || format!("{} is not a list of profiles", path.display());
         let profiles = serde_json::from_str(&text).with_context(context)?;
-        refuse_repeated_fields(&text, false).with_context(context)?;
+        reject_duplicate_keys(&text, false).with_context(context)?;
         Ok(profiles)
     }
 

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crossterm::event::{KeyCode, KeyEvent};
-use ottla_cli::output::{Cut, TableCell, Tone, cut, printable, wrapped};
+use ottla_cli::output::{Elide, TableCell, Tone, cut, printable, wrapped};
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use unicode_width::UnicodeWidthStr;
@@ -11,13 +11,13 @@ use unicode_width::UnicodeWidthStr;
 use super::canvas::{Canvas, QUIET, SELECTED, STRONG, line, style};
 use super::groups::Groups;
 use super::job::Context;
-use super::keys::{HELP, Hints, Key, Question, Request};
+use super::keys::{HELP, Hints, Key, PromptKind, Request};
 use super::prompt::Prompt;
 use super::records::Records;
 use super::topics::{self, Topics};
 
 /// The maximum clipboard size in bytes. Terminals drop or truncate more.
-const MOST_COPIED: usize = 64 << 10;
+const MAX_CLIPBOARD_BYTES: usize = 64 << 10;
 
 /// The terminal action that results from a key press.
 pub(super) enum Effect {
@@ -77,7 +77,7 @@ impl App {
             key if self.shows_help && key != Some(Key::Letter('q')) => self.shows_help = false,
             Some(Key::Letter('?')) => self.shows_help = true,
             Some(Key::Letter('q') | Key::Tab) if self.is_exporting() => {
-                return self.grant(Request::Say("An export is running; Esc cancels it"));
+                return self.handle_request(Request::Say("An export is running; Esc cancels it"));
             }
             Some(Key::Letter('q')) => return Effect::Quit,
             Some(Key::Tab) => (self.records, self.is_on_groups) = (None, !self.is_on_groups),
@@ -93,7 +93,7 @@ impl App {
             None if self.is_on_groups => self.groups.key(key),
             None => self.topics.key(key),
         };
-        self.grant(request)
+        self.handle_request(request)
     }
 
     fn key_in_prompt(&mut self, mut prompt: Prompt, event: KeyEvent) -> Effect {
@@ -101,12 +101,12 @@ impl App {
             (KeyCode::Esc, _) => return Effect::None,
             (KeyCode::Enter, None) => return self.key_in_view(Key::Open),
             (KeyCode::Enter, Some(records)) => match records.answer(&self.context, prompt.question, &prompt.text) {
-                Ok(request) => return self.grant(request),
+                Ok(request) => return self.handle_request(request),
                 Err(mistake) => prompt.mistake = Some(mistake),
             },
             _ if prompt.edit(event) => {}
             _ => {
-                if let (Question::Filter, Some(key @ Key::Move(_))) = (prompt.question, Key::of(event)) {
+                if let (PromptKind::Filter, Some(key @ Key::Move(_))) = (prompt.question, Key::of(event)) {
                     self.key_in_view(key);
                 }
             }
@@ -118,7 +118,7 @@ impl App {
 
     /// Applies a filter while it is typed.
     fn filter(&mut self) {
-        let Some(Prompt { question: Question::Filter, text, .. }) = &self.prompt else { return };
+        let Some(Prompt { question: PromptKind::Filter, text, .. }) = &self.prompt else { return };
         match self.is_on_groups {
             true if self.groups.catalog.filter != *text => self.groups.filter(text),
             false if self.topics.catalog.filter != *text => self.topics.filter(text),
@@ -126,14 +126,14 @@ impl App {
         }
     }
 
-    fn grant(&mut self, request: Request) -> Effect {
+    fn handle_request(&mut self, request: Request) -> Effect {
         match request {
             Request::Nothing => {}
             Request::Leave => self.records = None,
             Request::Say(text) => self.message = Some(text.into()),
             Request::Ask(question, text) => self.prompt = Some(Prompt::new(question, text)),
             Request::Records(topic, at) => self.records = Some(Records::new(&self.context, topic, at)),
-            Request::Copy(text) if text.len() > MOST_COPIED => self.message = Some("The value is too large to copy; e exports it".into()),
+            Request::Copy(text) if text.len() > MAX_CLIPBOARD_BYTES => self.message = Some("The value is too large to copy; e exports it".into()),
             Request::Copy(text) => {
                 self.message = Some("Sent the value to the terminal's clipboard".into());
                 return Effect::Send(format!("\x1b]52;c;{}\x07", STANDARD.encode(&text)));
@@ -168,11 +168,11 @@ impl App {
 
         self.draw_title(canvas, line(whole, 0));
         for (number, text) in troubles.iter().enumerate() {
-            canvas.put_cut(line(whole, usize::from(body.bottom()) + number), text, style(Tone::Bad).patch(STRONG));
+            canvas.put_elided(line(whole, usize::from(body.bottom()) + number), text, style(Tone::Bad).patch(STRONG));
         }
         let (status, hints) = self.status_and_hints();
         if height > 2 {
-            canvas.put_cut(line(whole, height - 2), &status.text, style(status.tone));
+            canvas.put_elided(line(whole, height - 2), &status.text, style(status.tone));
         }
         let last = line(whole, (height - 1).max(1));
         match &self.prompt {
@@ -196,7 +196,7 @@ impl App {
     }
 
     fn draw_title(&self, canvas: &mut Canvas, line: Rect) {
-        let cluster = cut(&printable(&self.cluster), (usize::from(line.width) / 3).max(16), Cut::Middle);
+        let cluster = cut(&printable(&self.cluster), (usize::from(line.width) / 3).max(16), Elide::Middle);
         let mut rest = canvas.put(line, &format!(" {cluster} "), SELECTED.patch(STRONG));
         let group = self.groups.opened().filter(|_| self.is_on_groups).map(str::to_owned);
         let path: Vec<String> = group.into_iter().chain(self.records.iter().flat_map(Records::path)).collect();
@@ -208,7 +208,7 @@ impl App {
         let path = printable(&path.join(" › "));
         if !path.is_empty() {
             rest = canvas.put(rest, " › ", QUIET);
-            canvas.put(rest, &cut(&path, rest.width.into(), Cut::Front), STRONG);
+            canvas.put(rest, &cut(&path, rest.width.into(), Elide::Front), STRONG);
         }
     }
 }
@@ -238,7 +238,7 @@ fn draw_help(canvas: &mut Canvas, area: Rect) {
             for (number, (keys, meaning)) in keys.iter().enumerate() {
                 let keys = if column == 0 { format!("  {keys:11}") } else { format!("  {keys:5}") };
                 let rest = canvas.put(line(area, row + 1 + number), &keys, STRONG);
-                canvas.put_cut(rest, meaning, Style::new());
+                canvas.put_elided(rest, meaning, Style::new());
             }
             row += keys.len() + 2;
         }

@@ -7,8 +7,8 @@ use std::io;
 
 use crossterm::{cursor, queue, terminal};
 use ottla_admin_tools::counts::counted_with_commas;
-use ottla_cli::output::{Cut, GAP, MISSING, TableCell, Tone, cut, printable};
-use ottla_wire::common::inert;
+use ottla_cli::output::{Elide, GAP, MISSING, TableCell, Tone, cut, printable};
+use ottla_wire::common::escape;
 use ratatui::backend::{Backend, CrosstermBackend};
 use ratatui::buffer::{Buffer, Cell};
 use ratatui::layout::Rect;
@@ -59,14 +59,14 @@ pub(super) fn rate(per_second: Option<f64>) -> TableCell {
 pub(super) struct Column {
     heading: &'static str,
     /// `None` for numbers, which are right-aligned and never truncated.
-    cut: Option<Cut>,
+    cut: Option<Elide>,
     /// The minimum width, which keeps the layout stable while values load and change.
     least: usize,
     is_optional: bool,
 }
 
 impl Column {
-    pub(super) const fn text(heading: &'static str, cut: Cut, least: usize) -> Column {
+    pub(super) const fn text(heading: &'static str, cut: Elide, least: usize) -> Column {
         Column { heading, cut: Some(cut), least, is_optional: false }
     }
 
@@ -124,13 +124,13 @@ impl Canvas {
             return Rect::ZERO;
         }
         let style = if self.has_color { style } else { Style { fg: None, ..style } };
-        let (x, _) = self.buffer.set_stringn(line.x, line.y, &*inert::escaped(text, &[]), line.width.into(), style);
+        let (x, _) = self.buffer.set_stringn(line.x, line.y, &*escape::escaped(text, &[]), line.width.into(), style);
         Rect { x, width: line.right() - x, ..line }
     }
 
     /// Like [`Canvas::put`], but truncates overlong text with an ellipsis.
-    pub(super) fn put_cut(&mut self, line: Rect, text: &str, style: Style) -> Rect {
-        self.put(line, &cut(&printable(text), line.width.into(), Cut::End), style)
+    pub(super) fn put_elided(&mut self, line: Rect, text: &str, style: Style) -> Rect {
+        self.put(line, &cut(&printable(text), line.width.into(), Elide::End), style)
     }
 
     /// Writes at the end of a line, and returns the part of the line before the text.
@@ -181,7 +181,7 @@ impl Canvas {
 
     /// Writes a placeholder message in an empty table.
     pub(super) fn remark(&mut self, area: Rect, text: &str) {
-        self.put_cut(line(area, 2), text, QUIET);
+        self.put_elided(line(area, 2), text, QUIET);
     }
 
     /// Returns the escape sequences that turn `before` into this frame, or redraw all if it is

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use indicatif::HumanBytes;
 use ottla_cli::time::TimeFormat;
 use ottla_record_tools::readable::{self, Kind, Layout};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
 use unicode_width::UnicodeWidthChar;
@@ -18,7 +18,7 @@ use super::reading::pages;
 use super::reading::row::{Part, Row};
 
 /// Larger keys and values are not pretty-printed, because indenting can multiply their size.
-const MOST_FORMATTED: usize = 1 << 20;
+const MAX_FORMATTED: usize = 1 << 20;
 /// The maximum number of bytes in one row. Only zero-width characters can reach it.
 const ROW_BYTES: usize = 4096;
 
@@ -63,7 +63,7 @@ fn row_starts(text: &str, width: usize) -> Vec<usize> {
             '\n' => 0,
             // The emoji variation selector makes the preceding symbol double-width.
             '\u{fe0f}' => 1,
-            _ if inert::is_obeyed(character) => inert::escaped(character.encode_utf8(&mut [0; 4]), &[]).len(),
+            _ if escape::is_terminal_control(character) => escape::escaped(character.encode_utf8(&mut [0; 4]), &[]).len(),
             _ => character.width().unwrap_or(0),
         };
         if (used > 0 && used + needed > width) || at - start > ROW_BYTES {
@@ -92,7 +92,7 @@ impl Body {
             None => {
                 Body::Dump { bytes: bytes.clone(), per_row: [16_usize, 8].into_iter().find(|count| 12 + 4 * count <= width).unwrap_or(4) }
             }
-            Some(text) if text.len() > MOST_FORMATTED => {
+            Some(text) if text.len() > MAX_FORMATTED => {
                 Body::Text { starts: row_starts(text, width), text: bytes.clone(), kinds: vec![(0, Kind::Plain)] }
             }
             Some(_) => {
@@ -116,7 +116,7 @@ impl Body {
             Body::Title(..) if row == 0 => {}
             Body::Title(title, about) => {
                 line = canvas.put(line, title, STRONG);
-                canvas.put_cut(line, &format!("  {about}"), QUIET);
+                canvas.put_elided(line, &format!("  {about}"), QUIET);
             }
             Body::Text { text, kinds, starts } => {
                 let (start, end) = (starts[row], starts.get(row + 1).copied().unwrap_or(text.len()));
@@ -175,7 +175,7 @@ impl Detail {
             if let Some(whole) = whole {
                 self.row = whole;
             }
-        } else if self.row.is_cut && self.job.is_none() && !self.is_deleted {
+        } else if self.row.is_truncated && self.job.is_none() && !self.is_deleted {
             let (topic, Row { partition, offset, .. }) = (topic.to_owned(), &self.row);
             let (partition, offset) = (*partition, *offset);
             self.job = Some(context.start(move |context, reporter| Box::pin(pages::record(context, topic, partition, offset, reporter))));
@@ -194,7 +194,7 @@ impl Detail {
     pub(super) fn status(&self) -> String {
         match self.rows {
             _ if self.is_deleted => "The record has been deleted, so this is only its beginning".to_owned(),
-            _ if self.row.is_cut => "Reading the whole record…".to_owned(),
+            _ if self.row.is_truncated => "Reading the whole record…".to_owned(),
             rows if rows <= self.height => String::new(),
             rows => format!("Lines {} to {} of {}", count(self.top as i64 + 1), count((self.top + self.height) as i64), count(rows as i64)),
         }
@@ -232,13 +232,13 @@ impl Detail {
             }
         }
         if let Some(problem) = &row.problem {
-            fact("Undecoded", &inert::line(problem));
+            fact("Undecoded", &escape::line(problem));
         } else if row.value.as_ref().is_some_and(|value| value.decoded.is_none() && readable::may_have_schema_id(&value.bytes)) {
             fact("Undecoded", "it may have a schema, which needs --schema-registry URL");
         }
         let mut bodies = vec![facts.into_body(width)];
         if !row.headers.is_empty() {
-            bodies.push(Body::Title("Headers", if row.is_cut { String::new() } else { row.headers.len().to_string() }));
+            bodies.push(Body::Title("Headers", if row.is_truncated { String::new() } else { row.headers.len().to_string() }));
             let mut headers = Styled::default();
             for header in &row.headers {
                 readable::pieces(&header.key, Layout::OneLine, &mut |_, text| headers.push(Kind::Name, text));

@@ -4,21 +4,21 @@ use std::collections::HashMap;
 
 use ottla_admin_tools::group_status::{GroupStatus, Member, duration_text};
 use ottla_admin_tools::group_tools::lag::{Lag, lag_tone};
-use ottla_cli::output::{Cut, MISSING, TableCell, Tone, or_missing};
+use ottla_cli::output::{Elide, MISSING, TableCell, Tone, or_missing};
 use ratatui::layout::Rect;
 use tokio::sync::watch;
 
 use super::canvas::{Canvas, Column, QUIET, count, counted, line, rate, style};
-use super::job::{Context, Job, Wanted, want};
-use super::keys::{Hints, Key, Question, Request};
+use super::job::{Context, Job, NeededNames, want};
+use super::keys::{Hints, Key, PromptKind, Request};
 use super::list::{Catalog, Selection};
 use super::reading::groups::{self, Report};
 
 const GROUPS: [Column; 9] = [
-    Column::text("GROUP", Cut::Middle, 30),
-    Column::text("STATE", Cut::End, 6).optional(),
+    Column::text("GROUP", Elide::Middle, 30),
+    Column::text("STATE", Elide::End, 6).optional(),
     Column::number("LAG", 9),
-    Column::text("LAG SO FAR", Cut::Front, 0).optional(),
+    Column::text("LAG SO FAR", Elide::Front, 0).optional(),
     Column::number("BEHIND", 7).optional(),
     Column::number("READ/S", 7).optional(),
     Column::number("ETA", 7).optional(),
@@ -27,20 +27,20 @@ const GROUPS: [Column; 9] = [
 ];
 
 const PARTITIONS: [Column; 8] = [
-    Column::text("TOPIC", Cut::Middle, 0),
+    Column::text("TOPIC", Elide::Middle, 0),
     Column::number("PART", 0),
     Column::number("OFFSET", 0).optional(),
     Column::number("END", 0).optional(),
     Column::number("LAG", 9),
-    Column::text("", Cut::End, BAR).optional(),
+    Column::text("", Elide::End, BAR).optional(),
     Column::number("BEHIND", 0).optional(),
-    Column::text("MEMBER", Cut::Front, 0).optional(),
+    Column::text("MEMBER", Elide::Front, 0).optional(),
 ];
 
 const MEMBERS: [Column; 5] = [
-    Column::text("MEMBER", Cut::Front, 0),
-    Column::text("CLIENT", Cut::Middle, 0).optional(),
-    Column::text("HOST", Cut::End, 0).optional(),
+    Column::text("MEMBER", Elide::Front, 0),
+    Column::text("CLIENT", Elide::Middle, 0).optional(),
+    Column::text("HOST", Elide::End, 0).optional(),
     Column::number("PARTS", 0),
     Column::number("LAG", 9),
 ];
@@ -52,7 +52,7 @@ const FORGET_AFTER_MS: i64 = 60_000;
 
 struct Group(GroupStatus);
 
-struct Opened {
+struct OpenedGroup {
     name: String,
     shows_members: bool,
     selection: Selection,
@@ -62,8 +62,8 @@ pub(super) struct Groups {
     pub(super) catalog: Catalog,
     known: HashMap<String, Group>,
     is_by_lag: bool,
-    opened: Option<Opened>,
-    wanted: watch::Sender<Wanted>,
+    opened: Option<OpenedGroup>,
+    wanted: watch::Sender<NeededNames>,
     pub(super) job: Job<Report>,
 }
 
@@ -140,14 +140,14 @@ impl Groups {
         match key {
             Key::Move(step) => self.catalog.step(step),
             Key::Open => {
-                let open = |name: &str| Opened { name: name.to_owned(), shows_members: false, selection: Selection::default() };
+                let open = |name: &str| OpenedGroup { name: name.to_owned(), shows_members: false, selection: Selection::default() };
                 self.opened = self.catalog.selected().map(open);
             }
             Key::Back if !self.catalog.filter.is_empty() => {
                 self.catalog.filter.clear();
                 self.arrange(None);
             }
-            Key::Letter('/') => return Request::Ask(Question::Filter, self.catalog.filter.clone()),
+            Key::Letter('/') => return Request::Ask(PromptKind::Filter, self.catalog.filter.clone()),
             Key::Letter('s') => {
                 (self.is_by_lag, self.catalog.selection.at) = (!self.is_by_lag, 0);
                 self.arrange(None);
@@ -160,7 +160,7 @@ impl Groups {
     pub(super) fn hints(&self) -> Hints {
         match &self.opened {
             None => &[("Enter", "partitions"), ("/", "filter"), ("s", "sort"), ("Tab", "topics")],
-            Some(Opened { shows_members: false, .. }) => &[("Enter", "records at the offset"), ("m", "members"), ("Esc", "back")],
+            Some(OpenedGroup { shows_members: false, .. }) => &[("Enter", "records at the offset"), ("m", "members"), ("Esc", "back")],
             Some(_) => &[("m", "partitions"), ("Esc", "back")],
         }
     }
@@ -185,7 +185,7 @@ impl Groups {
             row
         };
         canvas.table(area, &GROUPS, names.iter().map(row).collect(), self.catalog.selection.on_screen());
-        if let Some(why) = self.catalog.emptiness("consumer group") {
+        if let Some(why) = self.catalog.empty_message("consumer group") {
             canvas.remark(area, &why);
         }
     }
@@ -218,7 +218,7 @@ impl Group {
         ]
     }
 
-    fn draw(&self, opened: &mut Opened, canvas: &mut Canvas, area: Rect) {
+    fn draw(&self, opened: &mut OpenedGroup, canvas: &mut Canvas, area: Rect) {
         let (rates, lag) = (self.0.rates(), self.lag());
         let mut rest = line(area, 0);
         for (label, cell) in [
@@ -228,13 +228,13 @@ impl Group {
             ("   ETA ", self.0.eta_text().into()),
         ] {
             rest = canvas.put(rest, label, QUIET);
-            rest = canvas.put_cut(rest, &cell.text, style(cell.tone));
+            rest = canvas.put_elided(rest, &cell.text, style(cell.tone));
         }
         canvas.put(line(area, 1), &self.0.lag_graph(), style(lag.tone));
         let notes = self.0.notes();
         let above = area.height.min(3 + notes.len() as u16);
         for (row, note) in (2..above).zip(&notes) {
-            canvas.put_cut(line(area, row.into()), &note.message, style(if note.severity == "info" { Tone::Quiet } else { Tone::Warning }));
+            canvas.put_elided(line(area, row.into()), &note.message, style(if note.severity == "info" { Tone::Quiet } else { Tone::Warning }));
         }
         let area = Rect { y: area.y + above, height: area.height - above, ..area };
         let (partitions, height) = (&self.0.partitions, usize::from(area.height).saturating_sub(1));

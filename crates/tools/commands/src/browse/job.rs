@@ -17,8 +17,8 @@ use tokio::sync::{Notify, oneshot, watch};
 pub(super) const TICK: Duration = Duration::from_secs(2);
 
 /// How long a call may take before it is reported as slow.
-const PATIENCE: Duration = Duration::from_secs(3);
-const LATE: &str = "no answer for 3 s; still trying";
+const SLOW_AFTER: Duration = Duration::from_secs(3);
+const SLOW_MESSAGE: &str = "no answer for 3 s; still trying";
 
 type Work = Pin<Box<dyn Future<Output = ()>>>;
 
@@ -30,13 +30,13 @@ pub(super) struct Context {
     /// The runtime that has the connections. The screen's thread drives it.
     pub(super) runtime: Handle,
     /// Notified when a job has reported something.
-    pub(super) news: Arc<Notify>,
+    pub(super) updates: Arc<Notify>,
 }
 
 impl Context {
     pub(super) fn start<T: Send + 'static>(&self, work: impl FnOnce(Context, Reporter<T>) -> Work + Send + 'static) -> Job<T> {
         let (sender, reports) = mpsc::channel();
-        let (context, reporter) = (self.clone(), Reporter { sender, news: Arc::clone(&self.news) });
+        let (context, reporter) = (self.clone(), Reporter { sender, updates: Arc::clone(&self.updates) });
         let (cancel, cancelled) = oneshot::channel();
         let trouble = self.spawn(Box::new(move || work(context, reporter)), cancelled).err();
         Job { reports, _cancel: cancel, trouble: trouble.map(|error| format!("cannot start a thread: {error}")) }
@@ -75,7 +75,7 @@ impl<T> Job<T> {
                     return Some(report);
                 }
                 // Keep the more specific error of an earlier attempt.
-                Err(trouble) if trouble == LATE && self.trouble.is_some() => {}
+                Err(trouble) if trouble == SLOW_MESSAGE && self.trouble.is_some() => {}
                 Err(trouble) => self.trouble = Some(trouble),
             }
         }
@@ -85,7 +85,7 @@ impl<T> Job<T> {
 /// The sender with which a job reports results and errors to the UI.
 pub(super) struct Reporter<T> {
     sender: mpsc::Sender<Result<T, String>>,
-    news: Arc<Notify>,
+    updates: Arc<Notify>,
 }
 
 impl<T> Reporter<T> {
@@ -93,7 +93,7 @@ impl<T> Reporter<T> {
         self.send(Ok(report));
     }
 
-    pub(super) fn complain(&self, trouble: &str) {
+    pub(super) fn report_error(&self, trouble: &str) {
         self.send(Err(format!("{trouble}; trying again")));
     }
 
@@ -103,44 +103,44 @@ impl<T> Reporter<T> {
     }
 
     /// Reports an error, and waits until it is time for another attempt.
-    pub(super) async fn suffer(&self, trouble: String) {
-        self.complain(&trouble);
+    pub(super) async fn report_and_wait(&self, trouble: String) {
+        self.report_error(&trouble);
         tokio::time::sleep(TICK).await;
     }
 
     /// Awaits a call, and reports if it is slow, so that stale values do not look current.
-    pub(super) async fn await_answer<A>(&self, call: impl Future<Output = A>) -> A {
+    pub(super) async fn await_response<A>(&self, call: impl Future<Output = A>) -> A {
         let mut call = Box::pin(call);
-        if let Ok(answer) = tokio::time::timeout(PATIENCE, &mut call).await {
+        if let Ok(answer) = tokio::time::timeout(SLOW_AFTER, &mut call).await {
             return answer;
         }
-        self.send(Err(LATE.to_owned()));
+        self.send(Err(SLOW_MESSAGE.to_owned()));
         call.await
     }
 
     fn send(&self, report: Result<T, String>) {
         // A closed channel means that the job was cancelled; it ends at its next await.
         let _ = self.sender.send(report);
-        self.news.notify_one();
+        self.updates.notify_one();
     }
 }
 
 /// The names whose statistics a list needs, or `None` while the list is hidden.
-pub(super) type Wanted = Option<Vec<String>>;
+pub(super) type NeededNames = Option<Vec<String>>;
 
 /// Tells a list's job what the list needs. The job only wakes up if that has changed.
-pub(super) fn want(sender: &watch::Sender<Wanted>, wanted: Wanted) {
+pub(super) fn want(sender: &watch::Sender<NeededNames>, wanted: NeededNames) {
     if *sender.borrow() != wanted {
         sender.send_replace(wanted);
     }
 }
 
 /// Waits until the list needs other names or `pause` elapses. Blocks while the list is hidden.
-pub(super) async fn next_wanted(wanted: &mut watch::Receiver<Wanted>, pause: Duration) -> Vec<String> {
+pub(super) async fn next_wanted(wanted: &mut watch::Receiver<NeededNames>, pause: Duration) -> Vec<String> {
     /// Debounces scrolling, so that a held key does not send requests for every row.
-    const SETTLE: Duration = Duration::from_millis(30);
+    const DEBOUNCE: Duration = Duration::from_millis(30);
     if !pause.is_zero() && tokio::time::timeout(pause, wanted.changed()).await.is_ok() {
-        tokio::time::sleep(SETTLE).await;
+        tokio::time::sleep(DEBOUNCE).await;
     }
     let names = wanted.wait_for(Option::is_some).await.ok().and_then(|names| names.clone());
     names.unwrap_or_default()

@@ -54,7 +54,7 @@ impl Key {
 
 /// What the user is asked to type.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Question {
+pub(super) enum PromptKind {
     Filter,
     Text,
     Condition,
@@ -65,18 +65,18 @@ pub(super) enum Question {
     Replace,
 }
 
-impl Question {
+impl PromptKind {
     /// Returns the label before the input, and what the line above it explains.
     pub(super) fn texts(self) -> (&'static str, &'static str) {
         match self {
-            Question::Filter => ("Filter", "Words in the name. Enter opens the selected row, Esc returns to the list"),
-            Question::Text => ("Search", "Text in a key, value or header. Case matters if you type a capital"),
-            Question::Condition => ("Where", "A condition in jq's language, such as .amount > 100"),
-            Question::Time => ("Time", "Such as -15m, 08:30, 2026-01-31 or 2026-01-31T08:30+02:00. The default is UTC"),
-            Question::Offset => ("Offset", "OFFSET in the partition of the selected record, or PARTITION:OFFSET"),
-            Question::Partition => ("Partition", "The number of a partition, or nothing for all"),
-            Question::File => ("Export to", "Writes JSON lines that 'ottla console-producer --input json' reads back"),
-            Question::Replace => ("Replace it? [y/N]", "A file of this name exists"),
+            PromptKind::Filter => ("Filter", "Words in the name. Enter opens the selected row, Esc returns to the list"),
+            PromptKind::Text => ("Search", "Text in a key, value or header. Case matters if you type a capital"),
+            PromptKind::Condition => ("Where", "A condition in jq's language, such as .amount > 100"),
+            PromptKind::Time => ("Time", "Such as -15m, 08:30, 2026-01-31 or 2026-01-31T08:30+02:00. The default is UTC"),
+            PromptKind::Offset => ("Offset", "OFFSET in the partition of the selected record, or PARTITION:OFFSET"),
+            PromptKind::Partition => ("Partition", "The number of a partition, or nothing for all"),
+            PromptKind::File => ("Export to", "Writes JSON lines that 'ottla console-producer --input json' reads back"),
+            PromptKind::Replace => ("Replace it? [y/N]", "A file of this name exists"),
         }
     }
 }
@@ -88,7 +88,7 @@ pub(super) enum Request {
     /// Shows a message until the next key.
     Say(&'static str),
     /// Opens a prompt with this initial input.
-    Ask(Question, String),
+    Ask(PromptKind, String),
     /// Shows the records of a topic, perhaps from an offset of a partition.
     Records(String, Option<(i32, i64)>),
     Copy(Bytes),

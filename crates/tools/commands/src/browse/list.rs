@@ -55,7 +55,7 @@ pub(super) struct Catalog {
 }
 
 /// Returns a name's sort key. The sort is descending and stable.
-pub(super) type Weigh<'a> = &'a dyn Fn(&str) -> Option<i64>;
+pub(super) type SortKeyFn<'a> = &'a dyn Fn(&str) -> Option<i64>;
 
 impl Catalog {
     fn name(&self, row: usize) -> Option<&str> {
@@ -77,7 +77,7 @@ impl Catalog {
 
     /// Filters and sorts again, with new names if there are any. The selection stays on its name,
     /// unless it is on the first row.
-    pub(super) fn arrange(&mut self, names: Option<Vec<String>>, weigh: Weigh<'_>) {
+    pub(super) fn arrange(&mut self, names: Option<Vec<String>>, weigh: SortKeyFn<'_>) {
         let selected = self.selected().filter(|_| self.selection.at > 0).map(str::to_owned);
         self.names = names.or(self.names.take());
         let names = self.names.as_deref().unwrap_or_default();
@@ -113,7 +113,7 @@ impl Catalog {
     }
 
     /// Returns why the list has no rows, once that is known.
-    pub(super) fn emptiness(&self, noun: &str) -> Option<String> {
+    pub(super) fn empty_message(&self, noun: &str) -> Option<String> {
         match self.names.as_ref().filter(|_| self.shown.is_empty())?.len() {
             0 => Some(format!("The cluster has no {noun}s that you may see.")),
             _ => Some(format!("No {noun} passes the filter. Esc clears it.")),

@@ -44,10 +44,10 @@ use canvas::Canvas;
 use job::Context;
 
 /// How long a call may take before the screen reports it, unless `--timeout` says otherwise.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The general flags that do not apply to a full-screen UI.
-const REFUSED: [&str; 2] = ["output", "yes"];
+const REJECTED_FLAGS: [&str; 2] = ["output", "yes"];
 
 pub(super) fn command() -> Command {
     let command = args::command("browse", "Browse topics, records and groups in the terminal")
@@ -65,15 +65,15 @@ pub(super) fn command() -> Command {
              ottla browse\n  \
              ottla browse orders --profile prod",
         );
-    REFUSED.into_iter().fold(args::with_general_args(command), |command, name| command.mut_arg(name, |arg| arg.hide(true)))
+    REJECTED_FLAGS.into_iter().fold(args::with_general_args(command), |command, name| command.mut_arg(name, |arg| arg.hide(true)))
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
     let Some(options) = crate::tool::parse_own(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let topic = check(session, &options)?;
-    session.limit_waits(options.wait_limit()?);
-    let config = connect::admin_config(session, &options, None)?.with_call_timeout(session.wait_limit().unwrap_or(ANSWER_WITHIN));
+    session.set_wait_limit(options.wait_limit()?);
+    let config = connect::admin_config(session, &options, None)?.with_call_timeout(session.wait_limit().unwrap_or(CALL_TIMEOUT));
     let registry = match schema_registry::find(session, &options, &BTreeMap::new()) {
         // Invalid registry properties must not prevent browsing topics without schemas.
         Err(error) if !schema_registry::FLAGS.iter().any(|flag| options.has(flag)) => {
@@ -106,7 +106,7 @@ fn check(session: &mut Session, options: &Options) -> anyhow::Result<Option<Stri
     if let Some(word) = options.stray().get(1) {
         return Err(Usage(format!("unexpected argument '{word}'; name one topic, or none for the list")).into());
     }
-    if let Some((flag, _)) = options.occurrences(&REFUSED).first() {
+    if let Some((flag, _)) = options.occurrences(&REJECTED_FLAGS).first() {
         return Err(Usage(format!("--{flag} does not apply to a screen; 'ottla consume TOPIC' prints records for scripts")).into());
     }
     if !(session.terminals.stdin && session.terminals.stdout) || session.variable("TERM") == Some("dumb") {
@@ -128,8 +128,8 @@ async fn browse(
         require(&admin, topic).await?;
     }
     let mut lost = admin.cluster().lost_brokers();
-    let news = Arc::default();
-    let context = Context { admin, registry, isolation, runtime: tokio::runtime::Handle::current(), news: Arc::clone(&news) };
+    let updates = Arc::default();
+    let context = Context { admin, registry, isolation, runtime: tokio::runtime::Handle::current(), updates: Arc::clone(&updates) };
     let mut app = App::new(context, config.profile().map_or_else(|| connect::describe_servers(config), str::to_owned), topic);
     // The canvas decides whether to use color, by the same rules as all tools.
     crossterm::style::force_color_output(true);
@@ -156,10 +156,10 @@ async fn browse(
                     Effect::Send(codes) => screen.write(codes.as_bytes())?,
                 },
                 Event::Pasted(text) => app.paste(&text),
-                Event::Spoiled => shown = None,
+                Event::Redraw => shown = None,
                 Event::Ended(exit) => break exit,
             },
-            () = news.notified() => {}
+            () = updates.notified() => {}
             Ok(()) = lost.changed() => {}
         }
     };

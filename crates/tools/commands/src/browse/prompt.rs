@@ -1,19 +1,19 @@
 //! A line that the user types and edits, with the usual keys of a shell.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use ottla_cli::output::{Cut, cut, printable};
+use ottla_cli::output::{Elide, cut, printable};
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use unicode_width::UnicodeWidthStr;
 
 use super::canvas::{Canvas, SELECTED, STRONG};
-use super::keys::Question;
+use super::keys::PromptKind;
 
 /// The maximum input size in bytes. Anything longer is an accidental paste.
-const LONGEST: usize = 4096;
+const MAX_INPUT: usize = 4096;
 
 pub(super) struct Prompt {
-    pub(super) question: Question,
+    pub(super) question: PromptKind,
     pub(super) text: String,
     /// The position of the cursor in bytes.
     at: usize,
@@ -22,14 +22,14 @@ pub(super) struct Prompt {
 }
 
 impl Prompt {
-    pub(super) fn new(question: Question, text: String) -> Prompt {
+    pub(super) fn new(question: PromptKind, text: String) -> Prompt {
         Prompt { question, at: text.len(), text, mistake: None }
     }
 
     pub(super) fn insert(&mut self, text: &str) {
         let text = text.trim_end_matches(['\r', '\n']).replace(['\r', '\n'], " ");
-        if self.text.len() + text.len() > LONGEST {
-            self.mistake = Some(format!("an input may have {LONGEST} bytes, so that was not inserted"));
+        if self.text.len() + text.len() > MAX_INPUT {
+            self.mistake = Some(format!("an input may have {MAX_INPUT} bytes, so that was not inserted"));
             return;
         }
         self.text.insert_str(self.at, &text);
@@ -70,7 +70,7 @@ impl Prompt {
         let (before, after) = self.text.split_at(self.at);
         let (under, after) = after.split_at(after.chars().next().map_or(0, char::len_utf8));
         let room = usize::from(rest.width).saturating_sub(2 + after.width().min(10));
-        let rest = canvas.put(rest, &cut(&printable(before), room, Cut::Front), Style::new());
+        let rest = canvas.put(rest, &cut(&printable(before), room, Elide::Front), Style::new());
         let rest = canvas.put(rest, if under.is_empty() { " " } else { under }, SELECTED);
         canvas.put(rest, after, Style::new());
     }

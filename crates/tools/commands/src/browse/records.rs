@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use ottla_cli::exit::excerpt;
-use ottla_cli::output::{Cut, MISSING, TableCell, Tone, cut, wrapped};
+use ottla_cli::output::{Elide, MISSING, TableCell, Tone, cut, wrapped};
 use ottla_cli::time::{self, TimeFormat};
 use ottla_record_tools::lens::Search;
 use ottla_record_tools::readable::{self, Layout};
@@ -13,7 +13,7 @@ use ratatui::layout::Rect;
 use super::canvas::{Canvas, Column, QUIET, count, counted, line, rate};
 use super::detail::{Detail, style_of};
 use super::job::Context;
-use super::keys::{Hints, Key, Question, Request, Step};
+use super::keys::{Hints, Key, PromptKind, Request, Step};
 use super::reading::export::Export;
 use super::reading::pages::Origin;
 use super::reading::row::{Part, Row};
@@ -24,8 +24,8 @@ const COLUMNS: [Column; 5] = [
     Column::number("TIME (UTC)", 0).optional(),
     Column::number("P", 0),
     Column::number("OFFSET", 0),
-    Column::text("KEY", Cut::End, 0).optional(),
-    Column::text("VALUE", Cut::End, 0),
+    Column::text("KEY", Elide::End, 0).optional(),
+    Column::text("VALUE", Elide::End, 0),
 ];
 
 /// From this width on, the selected record is shown beside the list.
@@ -93,9 +93,9 @@ impl Records {
                 return Request::Say("The export was cancelled, and no file was written");
             }
             (Key::Letter('e'), _) if self.export.is_some() => {}
-            (Key::Letter('e'), None) => return Request::Ask(Question::File, format!("{topic}.jsonl")),
+            (Key::Letter('e'), None) => return Request::Ask(PromptKind::File, format!("{topic}.jsonl")),
             (Key::Letter('e'), Some(Detail { row, .. })) => {
-                return Request::Ask(Question::File, format!("{topic}-{}-{}.jsonl", row.partition, row.offset));
+                return Request::Ask(PromptKind::File, format!("{topic}-{}-{}.jsonl", row.partition, row.offset));
             }
             (Key::Letter('y'), detail) => {
                 return detail.map(|detail| &detail.row).or(self.window.selected()).map_or(Request::Nothing, copy);
@@ -108,11 +108,11 @@ impl Records {
             (_, Some(_)) => {}
             (Key::Letter(letter @ ('/' | 'w')), None) => {
                 let last = search.as_ref().filter(|search| search.is_condition() == (letter == 'w')).map_or("", Search::as_str);
-                return Request::Ask(if letter == 'w' { Question::Condition } else { Question::Text }, last.to_owned());
+                return Request::Ask(if letter == 'w' { PromptKind::Condition } else { PromptKind::Text }, last.to_owned());
             }
-            (Key::Letter('p'), None) => return Request::Ask(Question::Partition, partition.map(|it| it.to_string()).unwrap_or_default()),
-            (Key::Letter('t'), None) => return Request::Ask(Question::Time, String::new()),
-            (Key::Letter('o'), None) => return Request::Ask(Question::Offset, String::new()),
+            (Key::Letter('p'), None) => return Request::Ask(PromptKind::Partition, partition.map(|it| it.to_string()).unwrap_or_default()),
+            (Key::Letter('t'), None) => return Request::Ask(PromptKind::Time, String::new()),
+            (Key::Letter('o'), None) => return Request::Ask(PromptKind::Offset, String::new()),
             (Key::Back, None) if search.is_none() => return Request::Leave,
             (_, None) => self.key_in_list(context, key),
         }
@@ -146,21 +146,21 @@ impl Records {
     }
 
     /// Applies the input of a prompt. Invalid input returns an error and changes nothing.
-    pub(super) fn answer(&mut self, context: &Context, question: Question, typed: &str) -> Result<Request, String> {
+    pub(super) fn answer(&mut self, context: &Context, question: PromptKind, typed: &str) -> Result<Request, String> {
         let text = typed.trim();
         let origin = match question {
-            Question::Text | Question::Condition => {
-                let search = if question == Question::Text { Search::text } else { Search::condition };
+            PromptKind::Text | PromptKind::Condition => {
+                let search = if question == PromptKind::Text { Search::text } else { Search::condition };
                 self.window.scope.search = if text.is_empty() { None } else { Some(search(typed)?) };
                 Origin::Newest
             }
-            Question::Partition => {
+            PromptKind::Partition => {
                 self.window.scope.partition = if text.is_empty() { None } else { Some(self.partition(text)?) };
                 Origin::Newest
             }
             _ if text.is_empty() => return Ok(Request::Nothing),
-            Question::Time => Origin::Time(moment(text, SystemClock::new().now_ms())?),
-            Question::Offset => {
+            PromptKind::Time => Origin::Time(moment(text, SystemClock::new().now_ms())?),
+            PromptKind::Offset => {
                 let selected = self.window.scope.partition.or(self.window.selected().map(|row| row.partition));
                 let (partition, offset) = match text.split_once([':', '@']) {
                     Some((partition, offset)) => (self.partition(partition.trim())?, offset.trim()),
@@ -171,23 +171,23 @@ impl Records {
                 self.window.scope.partition = Some(partition);
                 Origin::Offset(offset)
             }
-            Question::File => {
+            PromptKind::File => {
                 let home = text.strip_prefix("~/").zip(std::env::home_dir());
                 let path = home.map_or_else(|| PathBuf::from(text), |(rest, home)| home.join(rest));
                 return match path.symlink_metadata() {
                     Ok(found) if found.is_file() => {
                         self.existing = path;
-                        Ok(Request::Ask(Question::Replace, String::new()))
+                        Ok(Request::Ask(PromptKind::Replace, String::new()))
                     }
                     Ok(_) => Err(format!("{text} exists and is not a plain file; choose another name")),
                     Err(_) if text.ends_with('/') => Err(format!("{text} names a folder; add the name of a file")),
                     Err(_) => self.start_export(context, path, false),
                 };
             }
-            Question::Replace if ["y", "yes"].contains(&&*text.to_lowercase()) => {
+            PromptKind::Replace if ["y", "yes"].contains(&&*text.to_lowercase()) => {
                 return self.start_export(context, self.existing.clone(), true);
             }
-            Question::Replace | Question::Filter => return Ok(Request::Nothing),
+            PromptKind::Replace | PromptKind::Filter => return Ok(Request::Nothing),
         };
         self.go(context, origin);
         Ok(Request::Nothing)
@@ -298,7 +298,7 @@ impl Records {
         let today = time::utc_text(SystemClock::new().now_ms());
         let cells = |row: &&Row| -> Vec<TableCell> {
             let (key, value) = (one_line(row.key.as_ref(), MISSING), one_line(row.value.as_ref(), "null"));
-            let key = TableCell { text: cut(&key.text, usize::from(area.width) / 5, Cut::Middle), ..key };
+            let key = TableCell { text: cut(&key.text, usize::from(area.width) / 5, Elide::Middle), ..key };
             let time = TableCell::toned(time_text(row.timestamp, &today, area.width >= 110), Tone::Quiet);
             vec![time, row.partition.into(), row.offset.into(), key, value]
         };
@@ -314,7 +314,7 @@ impl Records {
             let why = if window.scope.search.is_some() { "Nothing was found." } else { "There are no records. f waits for new ones." };
             canvas.remark(area, if window.is_following { "Waiting for records…" } else { why });
             for (number, text) in window.remarks.iter().flat_map(|remark| wrapped(remark, area.width.into())).enumerate() {
-                canvas.put_cut(line(area, 4 + number), &text, QUIET);
+                canvas.put_elided(line(area, 4 + number), &text, QUIET);
             }
         }
     }
@@ -355,7 +355,7 @@ fn progress(done: i64, total: i64) -> String {
 fn copy(row: &Row) -> Request {
     match &row.value {
         None => Request::Say("The record has no value"),
-        Some(_) if row.is_cut => Request::Say("Open the record to copy all of its value"),
+        Some(_) if row.is_truncated => Request::Say("Open the record to copy all of its value"),
         Some(value) if readable::as_text(value.shown()).is_none() => Request::Say("The value is not text; e exports it"),
         Some(value) => Request::Copy(value.shown().clone()),
     }

@@ -3,28 +3,28 @@
 use std::collections::HashMap;
 
 use indicatif::HumanBytes;
-use ottla_cli::output::{Cut, MISSING, TableCell, Tone};
+use ottla_cli::output::{Elide, MISSING, TableCell, Tone};
 use ratatui::layout::Rect;
 use tokio::sync::watch;
 
 use super::canvas::{Canvas, Column, count, rate};
-use super::job::{Context, Job, Wanted, want};
-use super::keys::{Hints, Key, Question, Request};
+use super::job::{Context, Job, NeededNames, want};
+use super::keys::{Hints, Key, PromptKind, Request};
 use super::list::Catalog;
-use super::reading::topics::{self, Figures, Report};
+use super::reading::topics::{self, TopicStats, Report};
 
 pub(super) const HINTS: Hints = &[("Enter", "records"), ("/", "filter"), ("s", "sort"), ("Tab", "groups")];
 
 const COLUMNS: [Column; 6] = [
-    Column::text("TOPIC", Cut::Middle, 40),
+    Column::text("TOPIC", Elide::Middle, 40),
     Column::number("PARTS", 0).optional(),
     Column::number("RECORDS", 11),
     Column::number("SIZE", 10).optional(),
     Column::number("RECORDS/S", 0).optional(),
-    Column::text("", Cut::End, 0),
+    Column::text("", Elide::End, 0),
 ];
 
-type Weight = fn(&Figures) -> Option<i64>;
+type Weight = fn(&TopicStats) -> Option<i64>;
 
 /// The sort orders that `s` cycles through.
 const ORDERS: [(&str, Weight); 4] = [
@@ -36,9 +36,9 @@ const ORDERS: [(&str, Weight); 4] = [
 
 pub(super) struct Topics {
     pub(super) catalog: Catalog,
-    figures: HashMap<String, Figures>,
+    figures: HashMap<String, TopicStats>,
     order: usize,
-    wanted: watch::Sender<Wanted>,
+    wanted: watch::Sender<NeededNames>,
     pub(super) job: Job<Report>,
 }
 
@@ -86,7 +86,7 @@ impl Topics {
                 self.catalog.filter.clear();
                 self.arrange(None);
             }
-            Key::Letter('/') => return Request::Ask(Question::Filter, self.catalog.filter.clone()),
+            Key::Letter('/') => return Request::Ask(PromptKind::Filter, self.catalog.filter.clone()),
             Key::Letter('s') => {
                 self.order = (self.order + 1) % ORDERS.len();
                 self.catalog.selection.at = 0;
@@ -107,7 +107,7 @@ impl Topics {
         let rows: Vec<Vec<TableCell>> = names.iter().map(|name| self.row(name)).collect();
         let has_warnings = rows.iter().any(|row| !row[5].text.is_empty());
         canvas.table(area, &COLUMNS[..5 + usize::from(has_warnings)], rows, self.catalog.selection.on_screen());
-        if let Some(why) = self.catalog.emptiness("topic") {
+        if let Some(why) = self.catalog.empty_message("topic") {
             canvas.remark(area, &why);
         }
     }

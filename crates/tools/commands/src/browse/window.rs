@@ -1,7 +1,7 @@
 //! The part of a topic that is in memory, which moves as the user scrolls or follows.
 //!
 //! Invariant: the rows are all records that the search finds between the two edges, and there are
-//! at most [`MOST_ROWS`] of them.
+//! at most [`MAX_ROWS`] of them.
 
 use std::collections::VecDeque;
 
@@ -10,11 +10,11 @@ use ottla_wire::common::uuid::Uuid;
 use super::job::{Context, Job};
 use super::keys::Step;
 use super::list::Selection;
-use super::reading::pages::{self, Direction, Extent, Fresh, Origin, Progress};
+use super::reading::pages::{self, Direction, Extent, NewRows, Origin, Progress};
 use super::reading::row::Row;
 use super::reading::source::{Offsets, Scope};
 
-const MOST_ROWS: usize = 2000;
+const MAX_ROWS: usize = 2000;
 
 /// The older or newer boundary of the loaded rows.
 #[derive(Default)]
@@ -47,7 +47,7 @@ pub(super) struct Window {
     /// The offset to which the user has jumped.
     sought: Option<i64>,
     pub(super) is_following: bool,
-    following: Option<Job<Fresh>>,
+    following: Option<Job<NewRows>>,
     pub(super) per_second: Option<f64>,
     /// Says which records cannot be read or decoded.
     omission: Option<String>,
@@ -203,7 +203,7 @@ impl Window {
         self.drop_oldest();
     }
 
-    fn add_fresh(&mut self, fresh: Fresh) {
+    fn add_fresh(&mut self, fresh: NewRows) {
         if let Some(edge) = fresh.gap {
             self.rows.clear();
             (self.older, self.paging) = (End { edge, left: None }, None);
@@ -216,7 +216,7 @@ impl Window {
     }
 
     fn drop_oldest(&mut self) {
-        while self.rows.len() > MOST_ROWS
+        while self.rows.len() > MAX_ROWS
             && let Some(row) = self.rows.pop_back()
         {
             self.older.edge.insert(row.partition, row.offset + 1);
@@ -230,7 +230,7 @@ impl Window {
         if self.is_following {
             return self.drop_oldest();
         }
-        while self.rows.len() > MOST_ROWS
+        while self.rows.len() > MAX_ROWS
             && let Some(row) = self.rows.pop_front()
         {
             self.newer.edge.insert(row.partition, row.offset);

@@ -104,7 +104,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
         let problem = if fs::exists(missing) { "is not a directory" } else { "does not exist" };
         return Err(Failure::new(format!("{} {problem}", missing.display())).into());
     }
-    let nodes = nodes::tell_apart(&directories)?;
+    let nodes = nodes::group_by_node(&directories)?;
     options.conflict("restore", &["repair"])?;
     options.conflict("accept-loss", &["repair", "restore"])?;
     let changes = options.has("repair") || options.has("restore") || options.has("accept-loss");
@@ -134,7 +134,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
             Lock::Held { .. } | Lock::None => {}
         }
     }
-    let mut report = look(session, &nodes)?;
+    let mut report = check_nodes(session, &nodes)?;
     if let Some(stray) = options.value("restore")? {
         let end_offset = restore(Path::new(stray), &report.logs)?;
         session
@@ -142,12 +142,12 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
         return Ok(Exit::SUCCESS);
     }
     if let Some(name) = options.value("accept-loss")? {
-        take_damage_out(session, &options, name, &report)?;
-        report = look(session, &nodes)?;
+        remove_corruption(session, &options, name, &report)?;
+        report = check_nodes(session, &nodes)?;
     }
     if is_in_use && !report.findings.is_empty() {
         // Check again: in-progress writes have finished by now, while real corruption remains.
-        let (again, mut twice) = (look(session, &nodes)?.findings, Vec::new());
+        let (again, mut twice) = (check_nodes(session, &nodes)?.findings, Vec::new());
         for finding in report.findings {
             if again.contains(&finding) && !twice.contains(&finding) {
                 twice.push(finding);
@@ -157,7 +157,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
     }
     if options.has("repair") && !report.findings.is_empty() {
         for log in report.logs.iter().filter(|log| log.repairable > 0) {
-            uploads::spare(&options, &report, log, log.end_offset)?;
+            uploads::check_not_uploaded(&options, &report, log, log.end_offset)?;
         }
         let first = report.findings.clone();
         for directory in &directories {
@@ -171,15 +171,15 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
             let aside = set_aside(log)?;
             session.warn(format_args!("renamed {} to {}", log.dir.display(), aside.display()));
         }
-        report = look(session, &nodes)?;
+        report = check_nodes(session, &nodes)?;
         report::print(session, &report, Some(&first))?;
     } else {
         report::print(session, &report, None)?;
     }
-    Ok(if report.is_well() { Exit::SUCCESS } else { Exit::FAILURE })
+    Ok(if report.is_clean() { Exit::SUCCESS } else { Exit::FAILURE })
 }
 
-fn take_damage_out(session: &mut Session, options: &Options, name: &str, report: &Report) -> anyhow::Result<()> {
+fn remove_corruption(session: &mut Session, options: &Options, name: &str, report: &Report) -> anyhow::Result<()> {
     let log = report.logs.iter().find(|log| log.topic_partition.to_string() == name);
     let log =
         log.ok_or_else(|| Failure::new(format!("no log for {name} in these directories")).advise("use the format TOPIC-PARTITION"))?;
@@ -187,7 +187,7 @@ fn take_damage_out(session: &mut Session, options: &Options, name: &str, report:
         return Err(Failure::new("records cannot be dropped from the metadata log").advise("replace the node's metadata directory").into());
     }
     // A segment that has lost its last batches shows as a gap.
-    uploads::spare(
+    uploads::check_not_uploaded(
         options,
         report,
         log,
@@ -220,11 +220,11 @@ fn lock(directory: &Path) -> anyhow::Result<Lock> {
 }
 
 /// Checks each node by itself, and then compares their replicas.
-fn look(session: &Session, nodes: &[Node]) -> anyhow::Result<Report> {
+fn check_nodes(session: &Session, nodes: &[Node]) -> anyhow::Result<Report> {
     let mut report = Report::default();
     let mut logs = Vec::new();
     for node in nodes {
-        logs.push((node.id, look_at_node(session, &node.directories, &mut report)?));
+        logs.push((node.id, check_node(session, &node.directories, &mut report)?));
     }
     if nodes.len() > 1 {
         report.comparison = Some(replicas::compare(&logs)?);
@@ -234,8 +234,8 @@ fn look(session: &Session, nodes: &[Node]) -> anyhow::Result<Report> {
 }
 
 /// Adds the findings of one node to the report. Returns its logs.
-fn look_at_node(session: &Session, directories: &[PathBuf], report: &mut Report) -> anyhow::Result<Vec<CheckedLog>> {
-    let bar = bar_over(session, || size_of_segments(directories));
+fn check_node(session: &Session, directories: &[PathBuf], report: &mut Report) -> anyhow::Result<Vec<CheckedLog>> {
+    let bar = bytes_bar(session, || size_of_segments(directories));
     let findings = &mut report.findings;
     let mut found = |finding| findings.push(finding);
     let progress = |bytes| bar.inc(bytes);
@@ -275,7 +275,7 @@ fn size_of_segments(directories: &[PathBuf]) -> u64 {
 }
 
 /// Returns a progress bar for a byte count, hidden unless a user can see it.
-fn bar_over(session: &Session, total: impl FnOnce() -> u64) -> ProgressBar {
+fn bytes_bar(session: &Session, total: impl FnOnce() -> u64) -> ProgressBar {
     if session.quiet() || !session.terminals.stderr {
         return ProgressBar::hidden();
     }

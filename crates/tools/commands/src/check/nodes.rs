@@ -16,7 +16,7 @@ pub(super) struct Node {
 }
 
 /// Groups the directories by node. Fails if they belong to different clusters.
-pub(super) fn tell_apart(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>> {
+pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>> {
     let mut of_cluster: Option<(String, PathBuf)> = None;
     let (mut nodes, mut unknown) = (BTreeMap::<i32, Vec<PathBuf>>::new(), Vec::new());
     for directory in directories {

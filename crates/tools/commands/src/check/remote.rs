@@ -14,14 +14,14 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::{Session, runtime};
 use ottla_record_tools::remote_options::{Remote, explained, no_segments};
 use ottla_tiered_storage::{History, ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 const CONCURRENT_SEGMENTS: usize = 8;
 
-struct Checked<'a> {
+struct PartitionCheck<'a> {
     /// The partition's segments in the bucket. Never empty.
     listed: &'a [ListedSegment],
     history: Option<History>,
@@ -43,7 +43,7 @@ async fn check(session: &mut Session, remote: &Remote, topic: Option<&str>) -> a
     if listed.is_empty() {
         return Err(no_segments(&storage, &topic.map(|topic| format!(" of the topic '{topic}'")).unwrap_or_default()));
     }
-    let bar = super::bar_over(session, || listed.iter().map(|segment| segment.stored_bytes).sum());
+    let bar = super::bytes_bar(session, || listed.iter().map(|segment| segment.stored_bytes).sum());
     let mut partitions = Vec::new();
     for of_partition in listed.chunk_by(|one, other| (one.topic_id, one.partition) == (other.topic_id, other.partition)) {
         partitions.push(check_partition(&storage, of_partition, &bar).await.map_err(explained)?);
@@ -54,8 +54,8 @@ async fn check(session: &mut Session, remote: &Remote, topic: Option<&str>) -> a
 }
 
 /// Checks a partition's segments. An unresponsive store is an error, not a finding.
-async fn check_partition<'a>(storage: &RemoteStorage, listed: &'a [ListedSegment], bar: &ProgressBar) -> Result<Checked<'a>, RemoteError> {
-    let mut checked = Checked { listed, history: None, findings: Vec::new(), notes: Vec::new() };
+async fn check_partition<'a>(storage: &RemoteStorage, listed: &'a [ListedSegment], bar: &ProgressBar) -> Result<PartitionCheck<'a>, RemoteError> {
+    let mut checked = PartitionCheck { listed, history: None, findings: Vec::new(), notes: Vec::new() };
     let (turns, mut tasks) = (Arc::new(Semaphore::new(CONCURRENT_SEGMENTS)), Vec::new());
     for segment in listed {
         if segment.is_whole {
@@ -107,7 +107,7 @@ async fn check_segment(
     }
 }
 
-async fn check_history(storage: &RemoteStorage, segments: Vec<SegmentMetadata>, checked: &mut Checked<'_>) -> Result<(), RemoteError> {
+async fn check_history(storage: &RemoteStorage, segments: Vec<SegmentMetadata>, checked: &mut PartitionCheck<'_>) -> Result<(), RemoteError> {
     checked.history = storage.history(segments).await?;
     let Some(history) = &checked.history else { return Ok(()) };
     checked.findings.extend(history.holes().iter().map(|hole| format!("no segment has the offsets {} to {}", hole.start, hole.end - 1)));
@@ -121,7 +121,7 @@ async fn check_history(storage: &RemoteStorage, segments: Vec<SegmentMetadata>, 
     Ok(())
 }
 
-fn print(session: &mut Session, partitions: &[Checked<'_>], segments: usize) -> anyhow::Result<()> {
+fn print(session: &mut Session, partitions: &[PartitionCheck<'_>], segments: usize) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         let partitions: Vec<Value> = partitions.iter().map(partition_json).collect();
         return print_json(session, &json!({"segments": segments, "partitions": partitions}));
@@ -132,7 +132,7 @@ fn print(session: &mut Session, partitions: &[Checked<'_>], segments: usize) -> 
         writeln!(session.out, "{topic}-{partition} (topic id {topic_id}): offsets {}", offsets.as_deref().unwrap_or("unknown"))?;
         for (kind, lines) in [("problem", &checked.findings), ("note", &checked.notes)] {
             for line in lines {
-                writeln!(session.out, "  {kind}: {}", inert::line(line))?;
+                writeln!(session.out, "  {kind}: {}", escape::line(line))?;
             }
         }
     }
@@ -141,7 +141,7 @@ fn print(session: &mut Session, partitions: &[Checked<'_>], segments: usize) -> 
     Ok(writeln!(session.out, "{}, {}: {verdict}", count(partitions.len(), "partition"), count(segments, "segment"))?)
 }
 
-fn partition_json(checked: &Checked<'_>) -> Value {
+fn partition_json(checked: &PartitionCheck<'_>) -> Value {
     let (first, history) = (&checked.listed[0], checked.history.as_ref());
     let bytes: u64 = checked.listed.iter().map(|segment| segment.stored_bytes).sum();
     json!({

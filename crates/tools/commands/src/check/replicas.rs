@@ -17,12 +17,12 @@ pub(super) struct Comparison {
 }
 
 /// The replicas of partitions with the same name, and their topic ids as far as they are known.
-type Namesakes<'a> = Vec<(Option<Uuid>, Replica<'a>)>;
+type SameNameReplicas<'a> = Vec<(Option<Uuid>, Replica<'a>)>;
 
 /// Compares the logs of nodes. Those of an unknown node are left out.
 pub(super) fn compare(nodes: &[(Option<i32>, Vec<CheckedLog>)]) -> Result<Comparison, StorageError> {
     let mut comparison = Comparison { nodes: Vec::new(), partitions: 0, differences: Vec::new() };
-    let mut namesakes: BTreeMap<&TopicPartition, Namesakes<'_>> = BTreeMap::new();
+    let mut namesakes: BTreeMap<&TopicPartition, SameNameReplicas<'_>> = BTreeMap::new();
     for (node_id, logs) in nodes.iter().filter_map(|(node_id, logs)| Some(((*node_id)?, logs))) {
         comparison.nodes.push(node_id);
         for log in logs {

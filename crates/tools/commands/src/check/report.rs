@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::replicas::Comparison;
 
 /// The maximum number of notes in text output.
-const NOTES: usize = 10;
+const MAX_NOTES: usize = 10;
 
 /// The result of one check of the directories.
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl Report {
         *bytes += more.bytes;
     }
 
-    pub(super) fn is_well(&self) -> bool {
+    pub(super) fn is_clean(&self) -> bool {
         self.findings.is_empty() && self.faults().next().is_none()
     }
 
@@ -51,7 +51,7 @@ impl Report {
     }
 }
 
-fn place(finding: &Finding) -> String {
+fn location(finding: &Finding) -> String {
     match finding.position {
         Some(position) => format!("{}:{position}", finding.path.display()),
         None => finding.path.display().to_string(),
@@ -132,12 +132,12 @@ pub(super) fn print(session: &mut Session, report: &Report, first: Option<&[Find
     let out = &mut session.out;
     let findings = first.unwrap_or(&report.findings).iter().cloned().chain(report.faults().map(finding_of));
     for finding in findings {
-        writeln!(out, "{}: {}; {}", place(&finding), finding.problem, outcome(&finding.repair))?;
+        writeln!(out, "{}: {}; {}", location(&finding), finding.problem, outcome(&finding.repair))?;
     }
-    for note in report.notes().take(NOTES) {
+    for note in report.notes().take(MAX_NOTES) {
         writeln!(out, "note: {}", note.problem)?;
     }
-    if let more @ 1.. = report.notes().count().saturating_sub(NOTES) {
+    if let more @ 1.. = report.notes().count().saturating_sub(MAX_NOTES) {
         writeln!(out, "note: {more} more such partitions; --output json has all")?;
     }
     let count = |n: u64, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
@@ -153,10 +153,10 @@ pub(super) fn print(session: &mut Session, report: &Report, first: Option<&[Find
         Some(_) => {
             writeln!(out, "{read}: after the repair there is still")?;
             for finding in &report.findings {
-                writeln!(out, "{}: {}", place(finding), finding.problem)?;
+                writeln!(out, "{}: {}", location(finding), finding.problem)?;
             }
         }
-        None if report.is_well() => writeln!(out, "{read}: nothing is wrong{}", agreement(report))?,
+        None if report.is_clean() => writeln!(out, "{read}: nothing is wrong{}", agreement(report))?,
         None => writeln!(out, "{read}: {}", count((report.findings.len() + report.faults().count()) as u64, "finding"))?,
     }
     Ok(())

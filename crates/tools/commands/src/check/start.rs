@@ -10,7 +10,7 @@ use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_log::internal::{StartCheck, StartFinding};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use serde_json::{Value, json};
 
 /// Checks the start of a node, given its properties file and the values of `--override`.
@@ -31,7 +31,7 @@ pub(super) fn run(session: &mut Session, options: &Options, file: &str, check_st
         print_json(session, &json!({"nodeId": node_id, "running": is_running, "canChange": problems == 0, "findings": findings}))?;
     } else {
         for finding in &findings {
-            writeln!(session.out, "{}: {}: {}", severity(finding), finding.area, inert::line(&finding.message))?;
+            writeln!(session.out, "{}: {}: {}", severity(finding), finding.area, escape::line(&finding.message))?;
         }
         let node = node_id.map_or_else(|| "the node".to_owned(), |id| format!("node {id}"));
         let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });

@@ -9,7 +9,7 @@ use ottla_log::storage::fs;
 use super::report::Report;
 
 /// Fails if `log` is tiered and may have uploaded `offset`, which is about to be dropped.
-pub(super) fn spare(options: &Options, report: &Report, log: &CheckedLog, offset: i64) -> anyhow::Result<()> {
+pub(super) fn check_not_uploaded(options: &Options, report: &Report, log: &CheckedLog, offset: i64) -> anyhow::Result<()> {
     let (name, files) = (log.topic_partition.to_string(), fs::list(&log.dir)?);
     let bases = files.iter().filter_map(|path| path.file_name()?.to_str()?.strip_suffix(".log")?.parse::<i64>().ok());
     // The active segment is not uploaded.

@@ -57,7 +57,7 @@ pub(super) fn of_new_topic(source: &Description, given: &Configs, defaults: &Con
 }
 
 /// Returns the temporary configs that the target needs to accept the source's timestamps.
-pub(super) fn for_times(target: &Configs, source: &Description, now_ms: i64) -> Configs {
+pub(super) fn for_timestamps(target: &Configs, source: &Description, now_ms: i64) -> Configs {
     let mut needed = Configs::new();
     if value(target, TIMESTAMP_TYPE) == Some("LogAppendTime") {
         needed.insert(TIMESTAMP_TYPE.to_owned(), "CreateTime".to_owned());
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_configs_of_schema_validation_are_not_called_unknown() {
+    fn schema_validation_configs_are_not_reported_as_unknown() {
         for name in ["confluent.value.schema.validation", "confluent.key.subject.name.strategy", "value.schema.validation.mode"] {
             let source = Description { configs: Configs::from([(name.to_owned(), "x".to_owned())]), ..Description::default() };
             let (set, left_out) = of_new_topic(&source, &Configs::new(), &Configs::new(), 1);

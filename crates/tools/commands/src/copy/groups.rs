@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin_tools::group_tools::other_group::{Offsets, complete};
-use ottla_admin_tools::group_tools::stop_members;
+use ottla_admin_tools::group_tools::stop_members_hint;
 use ottla_cli::exit::{Failure, one_line};
 use ottla_client::admin::{Admin, GroupType, ListGroupsFilter, OffsetAndMetadata};
 use ottla_client::internal::offsets_of_groups;
-use ottla_record_tools::relay::{GroupOffset, GroupOffsets, Notes, Topic, TopicSink};
+use ottla_record_tools::relay::{GroupOffset, GroupOffsets, JournalMeta, Topic, TopicSink};
 use ottla_wire::internal::Collect;
 
 /// The groups whose offsets are not copied, each with the reason.
@@ -69,11 +69,11 @@ pub(super) async fn active(admin: &Admin, groups: &[String]) -> Skipped {
     // Any other obstacle makes the commit fail, with the broker's reason.
     let described = admin.describe_consumer_groups(groups).await.into_values().flatten();
     let active = described.filter(|group| !group.members.is_empty());
-    active.map(|group| (group.group_id, format!("it is active in the target; {}", stop_members(group.members.len())))).collect_map()
+    active.map(|group| (group.group_id, format!("it is active in the target; {}", stop_members_hint(group.members.len())))).collect_map()
 }
 
 /// Returns the groups whose offsets for topic `name` must not be copied.
-pub(super) async fn skipped(admin: &Admin, name: &str, groups: &GroupOffsets, notes: &Notes, overwrites: bool) -> anyhow::Result<Skipped> {
+pub(super) async fn skipped(admin: &Admin, name: &str, groups: &GroupOffsets, notes: &JournalMeta, overwrites: bool) -> anyhow::Result<Skipped> {
     let names: Vec<String> = groups.keys().cloned().collect();
     let mut skipped = active(admin, &names).await;
     if overwrites {

@@ -9,12 +9,12 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_record_tools::relay::{FileSink, Tally};
+use ottla_record_tools::relay::{FileSink, CopyProgress};
 use serde_json::{Value, json};
 
 use super::origin::Origin;
 use super::plan::Plan;
-use super::running::{LateSignals, Outcome};
+use super::running::{LazySignals, Outcome};
 use super::{to_file, to_topic};
 
 /// The copy of one topic, which is planned and has changed nothing yet.
@@ -26,7 +26,7 @@ pub(super) struct Job {
 
 pub(super) enum Destination {
     File(Box<FileSink>),
-    Topic(Box<to_topic::Prepared>),
+    Topic(Box<to_topic::PreparedTarget>),
 }
 
 /// Adds the topic's name to an error that lacks it.
@@ -55,7 +55,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, jobs: Vec<Job>
     if !session.confirm(&if is_list { format!("Copy {topics}?") } else { "Copy?".to_owned() }, false)? {
         return Ok(Exit::FAILURE);
     }
-    let (mut signals, mut results, mut total, mut exit) = (LateSignals::default(), Vec::new(), Tally::default(), Exit::SUCCESS);
+    let (mut signals, mut results, mut total, mut exit) = (LazySignals::default(), Vec::new(), CopyProgress::default(), Exit::SUCCESS);
     for Job { mut origin, mut plan, destination } in jobs {
         let outcome = match destination {
             Destination::File(sink) => to_file::copy(session, &mut origin, &mut plan, *sink, &mut signals).await,
@@ -79,7 +79,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, jobs: Vec<Job>
     }
     if is_json {
         let printed = print_json(session, &document(results, is_list, false));
-        forget_lost_reader(session, printed.is_ok());
+        ignore_closed_stdout(session, printed.is_ok());
     } else if is_list {
         print_line(session, &format!("Copied {} ({}) of {topics}.", counted_with_commas(total.records, "record"), HumanBytes(total.bytes)));
     }
@@ -92,11 +92,11 @@ fn document(mut topics: Vec<Value>, is_list: bool, is_dry: bool) -> Value {
 
 fn print_line(session: &mut Session, line: &str) {
     let printed = writeln!(session.out, "{line}");
-    forget_lost_reader(session, printed.is_ok());
+    ignore_closed_stdout(session, printed.is_ok());
 }
 
 /// Ignores a closed stdout, which must affect neither the copy nor the exit code.
-fn forget_lost_reader(session: &mut Session, was_printed: bool) {
+fn ignore_closed_stdout(session: &mut Session, was_printed: bool) {
     if !was_printed || session.out.flush().is_err() {
         session.out = Box::new(std::io::sink());
     }

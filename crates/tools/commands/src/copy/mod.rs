@@ -44,7 +44,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     for notice in options.notices() {
         session.warn(notice);
     }
-    session.limit_waits(options.wait_limit()?);
+    session.set_wait_limit(options.wait_limit()?);
     let (route, period) = (Route::read(&options)?, options::period(&options)?);
     session.log_to_stderr();
     let runtime = runtime()?;
@@ -55,7 +55,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 }
 
 /// Where the topics of a copy go.
-enum Aim {
+enum CopyTarget {
     File(PathBuf),
     Dir(PathBuf),
     /// Without a name, each topic keeps its own.
@@ -74,28 +74,28 @@ async fn copy(session: &mut Session, options: &Options, route: Route, period: Pe
         }
         Route::ToFile { source, path } => {
             let side = Side::first(session, options).await?;
-            (of_topics(session, options, &side, &[source], true).await?, Aim::File(path))
+            (of_topics(session, options, &side, &[source], true).await?, CopyTarget::File(path))
         }
         Route::FromFile { path, target } => {
             let mut origin = Origin::of_file(options, &path)?;
-            let side = only_side(session, options).await?;
+            let side = connect_target(session, options).await?;
             let is_renamed = target.as_ref().is_some_and(|name| *name != origin.description.topic);
             let is_beside = is_renamed && side.cluster_id() == origin.description.cluster_id;
             origin.choose_groups(options, !is_beside);
-            (vec![origin], Aim::Cluster(side, target))
+            (vec![origin], CopyTarget::Cluster(side, target))
         }
         Route::Topics { source, target } => {
             let first = Side::first(session, options).await?;
             let side = Side::other(session, options).await?.unwrap_or_else(|| first.clone());
             let is_beside = side.cluster_id() == first.cluster_id() && source != target;
-            (of_topics(session, options, &first, &[source], !is_beside).await?, Aim::Cluster(side, Some(target)))
+            (of_topics(session, options, &first, &[source], !is_beside).await?, CopyTarget::Cluster(side, Some(target)))
         }
         Route::SeveralToCluster(selection) => {
             let first = Side::first(session, options).await?;
             let side = Side::other(session, options).await?.unwrap_or_else(|| first.clone());
             (
                 of_topics(session, options, &first, &selection.in_cluster(&first.admin, &first.label).await?, true).await?,
-                Aim::Cluster(side, None),
+                CopyTarget::Cluster(side, None),
             )
         }
         Route::SeveralToDir(selection, dir) => {
@@ -103,11 +103,11 @@ async fn copy(session: &mut Session, options: &Options, route: Route, period: Pe
                 return Err(Failure::new(format!("'{}' is not a folder", dir.display())).advise("create it first").into());
             }
             let side = Side::first(session, options).await?;
-            (of_topics(session, options, &side, &selection.in_cluster(&side.admin, &side.label).await?, true).await?, Aim::Dir(dir))
+            (of_topics(session, options, &side, &selection.in_cluster(&side.admin, &side.label).await?, true).await?, CopyTarget::Dir(dir))
         }
         Route::SeveralFromDir(selection, dir) => {
             let origins = of_files(options, &dir, &selection.in_folder(session, &dir)?)?;
-            (origins, Aim::Cluster(only_side(session, options).await?, None))
+            (origins, CopyTarget::Cluster(connect_target(session, options).await?, None))
         }
     };
     origin::check_named_groups(options, &origins)?;
@@ -128,14 +128,14 @@ fn offer_exclusion(topic: &str, mut error: anyhow::Error) -> anyhow::Error {
     error
 }
 
-async fn prepare(session: &Session, options: &Options, mut origin: Origin, aim: &Aim, period: Period) -> anyhow::Result<Job> {
+async fn prepare(session: &Session, options: &Options, mut origin: Origin, aim: &CopyTarget, period: Period) -> anyhow::Result<Job> {
     origin.narrow(period).await?;
     let topic = &origin.description.topic;
     let into_file = |path: &Path| to_file::prepare(options, &origin, path).map(|(plan, sink)| (plan, Destination::File(Box::new(sink))));
     let (plan, destination) = match aim {
-        Aim::File(path) => into_file(path)?,
-        Aim::Dir(dir) => into_file(&selection::file_of(dir, topic))?,
-        Aim::Cluster(side, name) => {
+        CopyTarget::File(path) => into_file(path)?,
+        CopyTarget::Dir(dir) => into_file(&selection::file_of(dir, topic))?,
+        CopyTarget::Cluster(side, name) => {
             let (plan, prepared) = to_topic::prepare(session, options, &origin, side, name.as_ref().unwrap_or(topic)).await?;
             (plan, Destination::Topic(Box::new(prepared)))
         }
@@ -144,7 +144,7 @@ async fn prepare(session: &Session, options: &Options, mut origin: Origin, aim: 
 }
 
 /// Connects to the target of a copy from files.
-async fn only_side(session: &mut Session, options: &Options) -> anyhow::Result<Side> {
+async fn connect_target(session: &mut Session, options: &Options) -> anyhow::Result<Side> {
     match Side::other(session, options).await? {
         Some(other) => Ok(other),
         None => Side::first(session, options).await,

@@ -118,7 +118,7 @@ fn check_name(name: &str) -> Result<(), Usage> {
 }
 
 /// A copy from files has one cluster, which either kind of flags may name.
-fn refuse_two_clusters(options: &Options) -> Result<(), Usage> {
+fn reject_two_clusters(options: &Options) -> Result<(), Usage> {
     OTHER_CLUSTER.into_iter().try_for_each(|name| options.conflict(name, &["bootstrap-server", "command-config", "profile", "connect-to"]))
 }
 
@@ -157,7 +157,7 @@ impl Route {
         options.only_with("to-connect-to", &OTHER_CLUSTER)?;
         let has_other_cluster = OTHER_CLUSTER.iter().any(|name| options.has(name));
         if let Some(path) = options.value("from-file")? {
-            refuse_two_clusters(options)?;
+            reject_two_clusters(options)?;
             return Ok(Route::FromFile { path: path.into(), target: first });
         }
         let source = first.ok_or_else(|| Usage::new("TOPIC is missing, as in 'ottla copy orders orders-test'"))?;
@@ -188,7 +188,7 @@ impl Route {
         named.iter().try_for_each(|name| check_name(name))?;
         let selection = Selection::new(options, &named)?;
         if let Some(dir) = options.value("from-dir")? {
-            refuse_two_clusters(options)?;
+            reject_two_clusters(options)?;
             return Ok(Route::SeveralFromDir(selection, dir.into()));
         }
         if named.is_empty() && !options.has("include") {

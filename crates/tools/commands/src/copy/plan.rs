@@ -10,7 +10,7 @@ use ottla_cli::args::listed;
 use ottla_cli::output::{Format, Tone, paint, printable, wrapped};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
-use ottla_record_tools::relay::{GroupOffsets, Period, Tally};
+use ottla_record_tools::relay::{GroupOffsets, Period, CopyProgress};
 use serde_json::{Value, json};
 
 use super::groups::Skipped;
@@ -108,7 +108,7 @@ impl Plan {
     }
 
     /// Returns what was copied, as the object of a sentence.
-    pub(super) fn result(&self, tally: Tally) -> String {
+    pub(super) fn result(&self, tally: CopyProgress) -> String {
         let groups = match self.groups.len() {
             0 => String::new(),
             groups => format!(" and the offsets of {}", counted(groups, "group")),
@@ -116,7 +116,7 @@ impl Plan {
         format!("{} ({}){groups}", records(tally.records), HumanBytes(tally.bytes))
     }
 
-    pub(super) fn json(&self, copied: Option<Tally>) -> Value {
+    pub(super) fn json(&self, copied: Option<CopyProgress>) -> Value {
         let gap = |(partition, offsets): &(i32, Range<i64>)| json!({"partition": partition, "start": offsets.start, "end": offsets.end});
         let mut document = json!({
             "dryRun": copied.is_none(),

@@ -14,7 +14,7 @@ const NAMED_GROUPS: usize = 5;
 const MAX_LOOKUP_BYTES: usize = 16 << 20;
 
 /// Returns whether the target's offsets already differ from the source's.
-pub(super) fn has_happened(sink: &TopicSink) -> bool {
+pub(super) fn offsets_differ(sink: &TopicSink) -> bool {
     (0..sink.topic.partitions).any(|partition| sink.position(partition).is_some_and(|offset| offset != sink.target_position(partition)))
 }
 
@@ -24,7 +24,7 @@ pub(super) async fn predict(origin: &Origin, sink: Option<&TopicSink>, target_en
     let mut new =
         (0..).zip(&origin.description.partitions).filter(|(partition, _)| sink.is_none_or(|it| it.position(*partition).is_none()));
     let starts_differ = new.any(|(partition, extent)| extent.start != target_ends.get(partition as usize).copied().unwrap_or(0));
-    if starts_differ || sink.is_some_and(has_happened) || ends_with_marker(origin).await {
+    if starts_differ || sink.is_some_and(offsets_differ) || ends_with_marker(origin).await {
         return Some(warning(origin, "will differ from the source's").await);
     }
     let is_compacted = origin.description.config("cleanup.policy").is_some_and(|policy| policy.contains("compact"));

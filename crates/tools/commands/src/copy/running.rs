@@ -8,7 +8,7 @@ use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
-use ottla_record_tools::relay::{Patience, Sink, Source, Tally, pump};
+use ottla_record_tools::relay::{RetryBackoff, Sink, Source, CopyProgress, pump};
 
 use super::plan::Plan;
 
@@ -17,15 +17,15 @@ pub(super) const LAST_ROUND: Duration = Duration::from_secs(1);
 
 pub(super) enum Outcome {
     /// The records are copied. The exit code shows whether the group offsets were copied too.
-    Copied(Tally, Exit),
+    Copied(CopyProgress, Exit),
     Interrupted(Exit),
 }
 
 /// A signal listener, started on first use and shared by all topics so that no signal is lost.
 #[derive(Default)]
-pub(super) struct LateSignals(Option<Signals>);
+pub(super) struct LazySignals(Option<Signals>);
 
-impl LateSignals {
+impl LazySignals {
     pub(super) fn listen(&mut self) -> std::io::Result<&mut Signals> {
         let signals = match self.0.take() {
             Some(signals) => signals,
@@ -41,21 +41,21 @@ pub(super) async fn run(
     plan: &mut Plan,
     source: &mut Source,
     sink: Sink<'_>,
-    patience: Patience,
+    backoff: RetryBackoff,
     signals: &mut Signals,
-) -> anyhow::Result<Result<Tally, Exit>> {
+) -> anyhow::Result<Result<CopyProgress, Exit>> {
     let total = plan.offsets;
     let bar = if session.terminals.stderr && !session.quiet() { ProgressBar::new(total) } else { ProgressBar::hidden() };
     bar.set_style(ProgressStyle::with_template("{wide_bar} {percent:>3}% {msg}, {eta} left")?);
-    let (tally, stops) = (Cell::new(Tally::default()), Cell::new(false));
-    let show = |now: Tally| {
+    let (tally, stops) = (Cell::new(CopyProgress::default()), Cell::new(false));
+    let show = |now: CopyProgress| {
         tally.set(now);
         let rate = HumanBytes((now.bytes as f64 / bar.elapsed().as_secs_f64().max(0.001)) as u64);
         bar.set_message(format!("{} records, {rate}/s", HumanCount(now.records)));
         bar.set_position(total.saturating_sub(now.left));
     };
     let outcome = {
-        let mut pumping = pin!(pump(source, sink, patience, &stops, &show));
+        let mut pumping = pin!(pump(source, sink, backoff, &stops, &show));
         tokio::select! {
             biased;
             exit = signals.next() => {

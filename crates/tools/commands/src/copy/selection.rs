@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commas_part_expressions_except_in_a_count() {
+    fn commas_separate_patterns_except_in_quantifiers() {
         let pattern = any_of("shop.a, shop.ab,t[0-9]{1,2},x").unwrap();
         let matches = ["shop.a", "shop.ab", "t12", "x", "shop.abc", "t123"].map(|topic| pattern.is_match(topic).unwrap());
         assert_eq!(matches, [true, true, true, true, false, false]);

@@ -7,7 +7,7 @@ use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::Usage;
-use ottla_cli::lost_brokers::Printing;
+use ottla_cli::lost_brokers::NoticeGuard;
 use ottla_cli::profile;
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, ConfigEntry, ConfigResource};
@@ -22,7 +22,7 @@ pub(super) struct Side {
     pub(super) admin: Admin,
     /// The name of the profile, or else the addresses.
     pub(super) label: String,
-    _notices: Rc<Printing>,
+    _notices: Rc<NoticeGuard>,
 }
 
 impl Side {
@@ -64,7 +64,7 @@ impl Side {
     async fn reach(session: &Session, config: &ClientConfig, is_target: bool) -> anyhow::Result<Side> {
         let admin = connect::reach::<Admin>(session, config).await?;
         let label = config.profile().map_or_else(|| connect::describe_servers(config), str::to_owned);
-        let tell = if is_target { Session::tell_of_lost_target_brokers } else { Session::tell_of_lost_brokers };
+        let tell = if is_target { Session::report_lost_target_brokers } else { Session::report_lost_brokers };
         Ok(Side { label, _notices: Rc::new(tell(session, admin.cluster())), admin })
     }
 

@@ -7,7 +7,7 @@ use ottla_admin_tools::config_values::Configs;
 use ottla_cli::exit::Failure;
 use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, CreatedTopic, NewTopic};
 use ottla_client::{ApiError, ClientError};
-use ottla_record_tools::relay::{Description, Notes, Patience, Topic, TopicSink};
+use ottla_record_tools::relay::{Description, JournalMeta, RetryBackoff, Topic, TopicSink};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -17,7 +17,7 @@ use super::configs;
 use super::sides::Side;
 
 /// A target topic that the cluster has validated but not created yet.
-pub(super) struct Draft {
+pub(super) struct PlannedTopic {
     pub(super) topic: NewTopic,
     /// The source's configs that it does not get, each with the reason.
     pub(super) left_out: Configs,
@@ -30,14 +30,14 @@ async fn request(side: &Side, topic: &NewTopic, only_validates: bool) -> Result<
     results.into_values().next().unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))
 }
 
-impl Draft {
+impl PlannedTopic {
     pub(super) async fn new(
         side: &Side,
         name: &str,
         source: &Description,
         given: &Configs,
         replicas: Option<i16>,
-    ) -> anyhow::Result<Draft> {
+    ) -> anyhow::Result<PlannedTopic> {
         let refused = || format!("cannot create topic '{name}'");
         let values = |created: CreatedTopic| {
             let unknown = Failure::new(format!("the cluster does not say which configs topic '{name}' would have"));
@@ -59,7 +59,7 @@ impl Draft {
         let (set, left_out) = configs::of_new_topic(source, given, &values(plain)?, replicas);
         (topic.configs, topic.replication_factor) = (set, Some(replicas));
         let values = values(request(side, &topic, true).await.with_context(refused)?)?;
-        Ok(Draft { topic, left_out, values })
+        Ok(PlannedTopic { topic, left_out, values })
     }
 
     pub(super) async fn create(&self, side: &Side) -> anyhow::Result<Topic> {
@@ -76,14 +76,14 @@ impl Draft {
 
 /// Returns the initial journal state, with a new producer id. This is the first request that a
 /// profile's guard checks, and the first that needs write permission.
-pub(super) async fn new_producer(side: &Side) -> anyhow::Result<Notes> {
+pub(super) async fn new_producer(side: &Side) -> anyhow::Result<JournalMeta> {
     let cluster = side.admin.cluster();
     let request = InitProducerIdRequest { transactional_id: None, transaction_timeout_ms: i32::MAX, ..Default::default() };
     let mut attempts = cluster.attempts("initProducerId");
     loop {
         let answer = cluster.send_to_any(&request).await;
         match answer.and_then(|answer| ApiError::check(answer.error_code, None).map(|()| answer)) {
-            Ok(answer) => return Ok(Notes { producer_id: answer.producer_id, producer_epoch: answer.producer_epoch, ..Notes::default() }),
+            Ok(answer) => return Ok(JournalMeta { producer_id: answer.producer_id, producer_epoch: answer.producer_epoch, ..JournalMeta::default() }),
             Err(error) => attempts.pause(error).await?,
         }
     }
@@ -109,9 +109,9 @@ pub(super) async fn change(sink: &mut TopicSink, temporary: &Configs, own: &Conf
     }
     sink.journal.write_notes(notes)?;
     alter(&sink.topic, temporary.iter().map(|(name, value)| (name.clone(), Some(value.clone())))).await?;
-    let mut patience = Patience::new(&sink.topic);
+    let mut backoff = RetryBackoff::new(&sink.topic);
     while let Err(error) = check_leaders(&sink.topic, temporary).await {
-        patience.pause(error).await?;
+        backoff.pause(error).await?;
     }
     Ok(())
 }

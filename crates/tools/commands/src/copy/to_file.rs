@@ -6,12 +6,12 @@ use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
-use ottla_record_tools::relay::{Extent, FileSink, Patience, Sink};
+use ottla_record_tools::relay::{Extent, FileSink, RetryBackoff, Sink};
 use serde_json::json;
 
 use super::origin::Origin;
 use super::plan::Plan;
-use super::running::{self, LateSignals, Outcome};
+use super::running::{self, LazySignals, Outcome};
 
 pub(super) fn prepare(options: &Options, origin: &Origin, path: &Path) -> anyhow::Result<(Plan, FileSink)> {
     let sink = FileSink::open(path, &origin.description, options.has("overwrite"))?;
@@ -38,11 +38,11 @@ pub(super) async fn copy(
     origin: &mut Origin,
     plan: &mut Plan,
     mut sink: FileSink,
-    signals: &mut LateSignals,
+    signals: &mut LazySignals,
 ) -> anyhow::Result<Outcome> {
     sink.begin(&origin.description)?;
-    let patience = Patience::new(origin.topic.as_ref().context("only a topic can be copied into a file")?);
-    match running::run(session, plan, &mut origin.source, Sink::File(&mut sink), patience, signals.listen()?).await? {
+    let backoff = RetryBackoff::new(origin.topic.as_ref().context("only a topic can be copied into a file")?);
+    match running::run(session, plan, &mut origin.source, Sink::File(&mut sink), backoff, signals.listen()?).await? {
         Ok(tally) => sink.finish(&origin.description).map(|()| Outcome::Copied(tally, Exit::SUCCESS)),
         Err(exit) => Ok(Outcome::Interrupted(exit)),
     }

@@ -6,7 +6,7 @@ use ottla_admin_tools::counts::counted;
 use ottla_admin_tools::group_tools::other_group::{self, all_offsets};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{Cut, Format, Table, TableCell, number, or_missing, print_json, printable, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, number, or_missing, print_json, printable, text};
 use ottla_cli::session::Session;
 use serde_json::json;
 
@@ -35,7 +35,7 @@ pub(super) async fn copy(
         return Err(failure.advise("add --overwrite-offsets to replace it, and --dry-run to compare first").into());
     }
     if session.format() != Format::Json {
-        let mut table = Table::new([text("TOPIC").cut(Cut::Middle), number("PARTITION"), number("OLD-OFFSET"), number("NEW-OFFSET")]);
+        let mut table = Table::new([text("TOPIC").cut(Elide::Middle), number("PARTITION"), number("OLD-OFFSET"), number("NEW-OFFSET")]);
         for (partition, old, new) in &rows {
             table.row([TableCell::from(&partition.topic), partition.partition.into(), or_missing(old).into(), new.into()]);
         }

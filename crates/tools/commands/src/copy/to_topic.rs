@@ -10,7 +10,7 @@ use ottla_cli::args::{Options, listed};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
 use ottla_client::admin::IsolationLevel;
-use ottla_record_tools::relay::{Description, Journal, Notes, Patience, Sink, Topic, TopicSink, Writing};
+use ottla_record_tools::relay::{Description, Journal, JournalMeta, RetryBackoff, Sink, Topic, TopicSink, WriteOptions};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use serde_json::json;
 
@@ -19,12 +19,12 @@ use super::groups;
 use super::origin::Origin;
 use super::plan::Plan;
 use super::renumbering;
-use super::running::{self, LateSignals, Outcome};
+use super::running::{self, LazySignals, Outcome};
 use super::sides::Side;
-use super::target::{self, Draft};
+use super::target::{self, PlannedTopic};
 
 enum State {
-    Missing(Draft),
+    Missing(PlannedTopic),
     /// The topic exists, with these end offsets, and no run of this copy has written to it.
     Unused(Topic, Vec<i64>),
     Begun(Box<TopicSink>),
@@ -52,12 +52,12 @@ fn journal_path(dir: &Path, source: &Description, target: &Description) -> PathB
     dir.join(format!("{}.{}.journal", source.key(), target.key()))
 }
 
-fn writing(options: &Options, values: &Configs) -> Writing {
-    Writing { max_batch_bytes: configs::max_batch_bytes(values), appends: options.has("append"), allows_gaps: options.has("allow-gaps") }
+fn writing(options: &Options, values: &Configs) -> WriteOptions {
+    WriteOptions { max_batch_bytes: configs::max_batch_bytes(values), appends: options.has("append"), allows_gaps: options.has("allow-gaps") }
 }
 
 /// Returns the warning about records that `--allow-gaps` counts as copied, if there are any.
-fn unproven(records: i64) -> Option<String> {
+fn unverified_warning(records: i64) -> Option<String> {
     let records = usize::try_from(records).ok().filter(|records| *records > 0)?;
     Some(format!("--allow-gaps counts {} as copied, which the target has removed or never got", counted(records, "record")))
 }
@@ -93,7 +93,7 @@ impl Target {
     async fn inspect(options: &Options, origin: &Origin, side: &Side, name: &str, dir: &Path) -> anyhow::Result<Target> {
         let (source, given, replicas) = (&origin.description, super::options::configs(options)?, options.parsed("replication-factor")?);
         let Some((topic, found)) = side.find(name).await? else {
-            let draft = Draft::new(side, name, source, &given, replicas).await?;
+            let draft = PlannedTopic::new(side, name, source, &given, replicas).await?;
             let (values, own) = (draft.values.clone(), draft.topic.configs.clone());
             return Ok(Target { state: State::Missing(draft), values, own, is_owned: true });
         };
@@ -137,10 +137,10 @@ impl Target {
                 is_owned: is_empty,
             });
         };
-        let mut patience = Patience::new(&topic);
+        let mut backoff = RetryBackoff::new(&topic);
         let mut sink = TopicSink::new(topic, journal, writing(options, &values));
         while let Err(error) = sink.settle().await {
-            patience.pause(error).await?;
+            backoff.pause(error).await?;
         }
         let is_owned = sink.journal.notes().owns_target && !sink.is_shared();
         Ok(Target { state: State::Begun(Box::new(sink)), values, own, is_owned })
@@ -166,7 +166,7 @@ impl Target {
         let for_programs =
             json!({"topic": name, "clusterId": side.cluster_id(), "created": is_new, "partitions": origin.description.partitions.len()});
         plan.target = (format!("topic '{name}' at {}, {state}", side.label), for_programs);
-        plan.warnings.extend(self.sink().and_then(|sink| unproven(sink.assumed)));
+        plan.warnings.extend(self.sink().and_then(|sink| unverified_warning(sink.assumed)));
         if let Some(sink) = self.sink() {
             plan.warnings.extend(check_behind(options, origin, sink, &self.values).await?);
         }
@@ -205,7 +205,7 @@ impl Target {
     /// Checks that the target's configs accept the records unchanged, and retain them.
     fn check_configs(&self, options: &Options, origin: &Origin, name: &str, plan: &mut Plan) -> Result<(), Failure> {
         let now_ms = SystemClock::new().now_ms();
-        let needed = configs::for_times(&self.values, &origin.description, now_ms);
+        let needed = configs::for_timestamps(&self.values, &origin.description, now_ms);
         if self.is_owned {
             plan.temporary = needed;
         } else if needed.contains_key(TIMESTAMP_TYPE) {
@@ -228,7 +228,7 @@ impl Target {
 
     /// Creates the topic and the journal, unless they exist.
     async fn open(self, options: &Options, source: &Description, side: &Side, dir: &Path) -> anyhow::Result<TopicSink> {
-        let notes = Notes { owns_target: self.is_owned, ..target::new_producer(side).await? };
+        let notes = JournalMeta { owns_target: self.is_owned, ..target::new_producer(side).await? };
         let is_mixed = self.is_mixed(options);
         let unwritable = |error| Failure::new(format!("cannot write into {}: {error}", dir.display())).advise("add --journal-dir DIR");
         fs::create_dir_all(dir).and_then(|()| tempfile::tempfile_in(dir)).map_err(unwritable)?;
@@ -238,7 +238,7 @@ impl Target {
             State::Begun(mut sink) => {
                 // Record this now: a later run detects only foreign records written after this run.
                 if is_mixed && sink.journal.notes().owns_target {
-                    let notes = Notes { owns_target: false, ..sink.journal.notes().clone() };
+                    let notes = JournalMeta { owns_target: false, ..sink.journal.notes().clone() };
                     sink.journal.write_notes(notes)?;
                 }
                 (0..).zip(&source.partitions).try_for_each(|(partition, extent)| sink.begin(partition, extent.start))?;
@@ -252,7 +252,7 @@ impl Target {
 }
 
 /// A target that was checked.
-pub(super) struct Prepared {
+pub(super) struct PreparedTarget {
     target: Target,
     side: Side,
     name: String,
@@ -266,11 +266,11 @@ pub(super) async fn prepare(
     origin: &Origin,
     side: &Side,
     name: &str,
-) -> anyhow::Result<(Plan, Prepared)> {
+) -> anyhow::Result<(Plan, PreparedTarget)> {
     let dir = journal_dir(session, options)?;
     let target = Target::inspect(options, origin, side, name, &dir).await?;
     let plan = target.plan(options, origin, side, name).await?;
-    Ok((plan, Prepared { target, side: side.clone(), name: name.to_owned(), dir }))
+    Ok((plan, PreparedTarget { target, side: side.clone(), name: name.to_owned(), dir }))
 }
 
 pub(super) async fn copy(
@@ -278,8 +278,8 @@ pub(super) async fn copy(
     options: &Options,
     origin: &mut Origin,
     plan: &mut Plan,
-    Prepared { target, side, name, dir }: Prepared,
-    signals: &mut LateSignals,
+    PreparedTarget { target, side, name, dir }: PreparedTarget,
+    signals: &mut LazySignals,
 ) -> anyhow::Result<Outcome> {
     let own = target.own.clone();
     let mut sink = target.open(options, &origin.description, &side, &dir).await?;
@@ -288,9 +288,9 @@ pub(super) async fn copy(
     }
     // The plan has already warned about these records.
     sink.assumed = 0;
-    let (patience, signals) = (Patience::new(&sink.topic), signals.listen()?);
-    let ran = running::run(session, plan, &mut origin.source, Sink::Topic(&mut sink), patience, signals).await;
-    if let Some(warning) = unproven(sink.assumed) {
+    let (backoff, signals) = (RetryBackoff::new(&sink.topic), signals.listen()?);
+    let ran = running::run(session, plan, &mut origin.source, Sink::Topic(&mut sink), backoff, signals).await;
+    if let Some(warning) = unverified_warning(sink.assumed) {
         session.warn(&warning);
         plan.warnings.push(warning);
     }
@@ -314,7 +314,7 @@ pub(super) async fn copy(
             return Ok(Outcome::Interrupted(exit));
         }
     };
-    if !plan.warns_of_renumbering && renumbering::has_happened(&sink) {
+    if !plan.warns_of_renumbering && renumbering::offsets_differ(&sink) {
         let warning = renumbering::warning(origin, "differ from the source's").await;
         session.warn(format_args!("{name}: {warning}"));
         plan.warnings.push(warning);

@@ -143,7 +143,7 @@ pub(super) fn secure(
     // A JAAS file replaces the variables.
     if mounted_file(variables, "kafka_jaas.conf").is_none() {
         for listener in listeners.iter().filter(|listener| listener.protocol.starts_with("SASL")) {
-            logins(listener, &accounts, &mut layers);
+            add_jaas_entries(listener, &accounts, &mut layers);
         }
     }
     Ok(())
@@ -228,7 +228,7 @@ fn tls(variables: Variables<'_>, listeners: &[Listener], layers: &mut Layers<'_>
 }
 
 /// Adds the JAAS entries of a listener. `ottla container` creates the users for SCRAM.
-fn logins(listener: &Listener, accounts: &Accounts, layers: &mut Layers<'_>) {
+fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut Layers<'_>) {
     let prefix = format!("listener.name.{}.", listener.name);
     let enabled = format!("{prefix}sasl.enabled.mechanisms");
     let (own, clients) = if listener.is_for_controllers {

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_go_over_the_file_and_both_over_the_defaults() {
+    fn variables_override_the_file_which_overrides_defaults() {
         let file = map(&[("num.partitions", "2"), ("log.dir", "/old"), ("background.threads", "3")]);
         let all = merged(defaults(), file, map(&[("num.partitions", "5"), ("node.id", "7")]));
         assert_eq!((&*all["num.partitions"], &*all["background.threads"], &*all["log.dirs"]), ("5", "3", "/old"));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_who_says_where_to_listen_gets_no_other_listener() {
+    fn custom_listeners_disable_the_default_listeners() {
         let advertised = map(&[("advertised.listeners", "IN://kafka:29092,OUT://localhost:9092"), ("broker.id", "4")]);
         let all = merged(defaults(), BTreeMap::new(), advertised);
         assert_eq!(all["listeners"], "IN://0.0.0.0:29092,OUT://0.0.0.0:9092");
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_is_read_as_if_it_stood_in_a_file() {
+    fn variables_are_unescaped_like_properties_files() {
         for (value, read) in [("x\\\\d", "x\\d"), ("a=b;\n  c \\\n  d\n", "a=b; c  d"), (" 7 ", "7"), ("", "")] {
             assert_eq!(written_to_a_file(value), read, "{value:?}");
         }

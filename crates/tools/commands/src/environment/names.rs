@@ -49,9 +49,9 @@ pub(super) fn of_listeners(set: Properties, node: &Properties) -> anyhow::Result
     let listeners: Vec<String> = listeners(node).into_iter().map(|listener| listener.name).chain(mapped).collect();
     let mut all = Properties::new();
     for (name, value) in set {
-        if let Some(whole) = mended(&name, &listeners).filter(|whole| *whole != name) {
+        if let Some(whole) = repaired(&name, &listeners).filter(|whole| *whole != name) {
             all.entry(whole).or_insert(value);
-        } else if let Some(stem) = name.strip_suffix(".file").filter(|_| !variables::is_known(&name)).and_then(|it| mended(it, &listeners))
+        } else if let Some(stem) = name.strip_suffix(".file").filter(|_| !variables::is_known(&name)).and_then(|it| repaired(it, &listeners))
         {
             let text = std::fs::read_to_string(&value).with_context(|| format!("cannot read {value}"))?;
             all.insert(stem, text.trim_end_matches(['\r', '\n']).to_owned());
@@ -63,7 +63,7 @@ pub(super) fn of_listeners(set: Properties, node: &Properties) -> anyhow::Result
 }
 
 /// Restores the listener name in a property name, choosing the longest listener that matches.
-fn mended(name: &str, listeners: &[String]) -> Option<String> {
+fn repaired(name: &str, listeners: &[String]) -> Option<String> {
     let written = name.strip_prefix("listener.name.")?.replace(".scram.sha.", ".scram-sha-");
     let is_setting =
         |whole: &str| variables::is_known(whole) || variables::without_prefixes(whole).starts_with("ssl.") && !whole.ends_with(".file");

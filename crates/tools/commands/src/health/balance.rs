@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use indicatif::HumanBytes;
 use ottla_admin_tools::moves::disks::counted_size;
-use ottla_balance::{Cluster, Directory, Measure, Name, Partition, Plan, Reason, Scope, Stored};
+use ottla_balance::{Cluster, Directory, Measure, Name, Partition, Plan, Reason, Scope, StoredReplica};
 use serde_json::Value;
 
-use super::facts::{Broker, Disk, Facts};
+use super::facts::{Broker, Disk, Snapshot};
 use super::report::{BALANCE, Check, Items, Status};
 
 const REBALANCE: &str = "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";
-const OF_BALANCER: &str = "'ottla cluster balancer status' says when the balancer mends that, or why not";
+const BALANCER_HINT: &str = "'ottla cluster balancer status' says when the balancer mends that, or why not";
 const LEADERS_ONLY: &str = "run 'ottla cluster rebalance --leaders-only', which copies nothing";
 
 /// Returns `None` for one broker with one directory, which has nothing to balance.
-pub(super) fn judge(facts: &Facts) -> Option<Check> {
+pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
     let has_directories = |broker: &Broker| matches!(broker, Broker::Running { disks: Ok(disks), .. } if disks.len() > 1);
     if facts.brokers.len() < 2 && !facts.brokers.values().any(has_directories) {
         return None;
@@ -38,7 +38,7 @@ pub(super) fn judge(facts: &Facts) -> Option<Check> {
         add_findings(&mut check, &ottla_balance::plan(&cluster(facts), &Scope::of_skew()));
         // The command would also move the topics that the balancer excludes.
         if facts.balancer["mode"] == "balance" {
-            check.findings[known..].iter_mut().for_each(|it| OF_BALANCER.clone_into(&mut it.advice));
+            check.findings[known..].iter_mut().for_each(|it| BALANCER_HINT.clone_into(&mut it.advice));
         }
     }
     check.summary = "no move would make it much more even".to_owned();
@@ -65,7 +65,7 @@ fn add_balancer(check: &mut Check, status: &Value) {
 }
 
 /// Returns why the current load is not representative. Other checks report these conditions.
-fn unsettled(facts: &Facts) -> Option<&'static str> {
+fn unsettled(facts: &Snapshot) -> Option<&'static str> {
     let disks = facts.brokers.values().filter_map(|it| if let Broker::Running { disks, .. } = it { disks.as_ref().ok() } else { None });
     let is_shifting = disks.flatten().flat_map(|disk| &disk.topics).flat_map(|topic| &topic.partitions).any(|it| it.is_future_key);
     if facts.partitions().any(|(_, partition)| partition.replica_nodes.iter().any(|id| !facts.answers(*id))) {
@@ -79,7 +79,7 @@ fn unsettled(facts: &Facts) -> Option<&'static str> {
 
 /// Builds the planner's input. It omits `min.insync.replicas`, so that a skew is reported even if
 /// the move needs a lower value, which `rebalance` then explains.
-fn cluster(facts: &Facts) -> Cluster {
+fn cluster(facts: &Snapshot) -> Cluster {
     let mut partitions = Vec::new();
     for topic in &facts.topics {
         let name: Arc<str> = topic.name.as_str().into();
@@ -103,7 +103,7 @@ fn cluster(facts: &Facts) -> Cluster {
 fn directory(cluster: &Cluster, disk: &Disk) -> Directory {
     let mut replicas = Vec::new();
     for (topic, it) in disk.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
-        let stored = |partition| Stored { partition, size: counted_size(it.partition_size), is_future: false };
+        let stored = |partition| StoredReplica { partition, size: counted_size(it.partition_size), is_future: false };
         replicas.extend(cluster.position(&topic.name, it.partition_index).map(stored));
     }
     let space = u64::try_from(disk.total_bytes).ok().zip(u64::try_from(disk.usable_bytes).ok());

@@ -4,7 +4,7 @@ use indicatif::HumanBytes;
 use ottla_admin_tools::counts::{counted, counted_with_commas};
 use ottla_tiered_storage::report::PartitionReport;
 
-use super::facts::{Broker, Facts, Upload};
+use super::facts::{Broker, Snapshot, Upload};
 use super::report::{Check, Items, Status};
 
 /// The delay after which a pending segment upload or a due backup counts as late.
@@ -13,7 +13,7 @@ const LATE_MS: u64 = 300_000;
 /// one being uploaded, and one waiting for the next round.
 const PENDING_SEGMENTS: i64 = 3;
 
-pub(super) fn judge(facts: &Facts) -> Check {
+pub(super) fn evaluate(facts: &Snapshot) -> Check {
     let mut check = Check::new("bucket");
     let mut refusing = Items::of("broker");
     for (id, report) in facts.tiers.iter().filter(|(_, report)| report.refused > 0) {
@@ -47,7 +47,7 @@ pub(super) fn judge(facts: &Facts) -> Check {
 /// Lists the replicas with a `cause`. The message shows only the first, as most are the same.
 fn with_cause(
     check: &mut Check,
-    facts: &Facts,
+    facts: &Snapshot,
     cause: fn(&PartitionReport) -> Option<&String>,
     severity: Status,
     texts: [&'static str; 3],
@@ -67,7 +67,7 @@ fn with_cause(
     }
 }
 
-fn behind(facts: &Facts) -> Items {
+fn behind(facts: &Snapshot) -> Items {
     let mut items = Items::of("partition");
     for (name, it) in facts.tiers.values().flat_map(|report| &report.partitions).filter(|(_, it)| it.stalled_ms >= LATE_MS) {
         items.add(format_args!("{name} ({}, for {} min)", HumanBytes(it.sizes.unwrap_or_default().pending_bytes), it.stalled_ms / 60_000));
@@ -83,7 +83,7 @@ fn behind(facts: &Facts) -> Items {
 }
 
 /// Adds findings about backups, and returns the suffix for the check's summary.
-fn backups(check: &mut Check, facts: &Facts) -> String {
+fn backups(check: &mut Check, facts: &Snapshot) -> String {
     let mut oldest_s = None;
     for (id, backup) in facts.tiers.iter().filter_map(|(id, report)| Some((id, report.backup.as_ref()?))) {
         let behind_s = backup.behind_ms / 1000;

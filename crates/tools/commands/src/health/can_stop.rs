@@ -4,17 +4,17 @@
 
 use ottla_admin_tools::counts::counted;
 
-use super::facts::{Broker, Facts, Quorum};
-use super::judge::require_leader;
+use super::facts::{Broker, Snapshot, Quorum};
+use super::checks::require_leader;
 use super::report::{Check, Items, Report, Status};
 
-pub(super) fn judge(facts: &Facts, node: i32) -> Report {
+pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
     let is_unknown = !facts.brokers.contains_key(&node) && matches!(&facts.quorum, Quorum::Led(it) if it.log_end_offset(node).is_none());
     let checks = if is_unknown {
         let mut check = Check::new("nodes");
         let advice = "'kafka-metadata-quorum describe --replication' lists the ids";
         check.fail("unknownNode", format!("the cluster has no node {node}"), advice);
-        check.mark_lasting();
+        check.mark_permanent();
         vec![check]
     } else {
         vec![quorum(facts, node), partitions(facts, node)]
@@ -22,7 +22,7 @@ pub(super) fn judge(facts: &Facts, node: i32) -> Report {
     Report { cluster_id: facts.cluster_id.clone(), node: Some(node), checks }
 }
 
-fn quorum(facts: &Facts, node: i32) -> Check {
+fn quorum(facts: &Snapshot, node: i32) -> Check {
     let mut check = Check::new("quorum");
     // Even a broker-only node needs the quorum to move its partitions' leadership.
     require_leader(&mut check, &facts.quorum);
@@ -43,13 +43,13 @@ fn quorum(facts: &Facts, node: i32) -> Check {
         };
         check.fail("wouldLoseMajority", format!("it would lose its majority: {outcome}"), advice);
         if is_lasting {
-            check.mark_lasting();
+            check.mark_permanent();
         }
     }
     check
 }
 
-fn partitions(facts: &Facts, node: i32) -> Check {
+fn partitions(facts: &Snapshot, node: i32) -> Check {
     let mut check = Check::new("partitions");
     if matches!(facts.brokers.get(&node), None | Some(Broker::Fenced)) {
         check.summary = format!("node {node} serves none");
@@ -91,7 +91,7 @@ fn partitions(facts: &Facts, node: i32) -> Check {
     check.list(Status::Problem, "wouldGoOffline", offline_anyway, "with no replica to spare would go offline", advice);
     let state = "with no replica to spare would fall below min.insync.replicas";
     check.list(Status::Problem, "wouldFallBelowMinIsr", below_anyway, state, advice);
-    check.mark_lasting();
+    check.mark_permanent();
     let advice = "start the other brokers, and wait until their replicas have caught up";
     check.list(Status::Problem, "wouldGoOffline", offline, "would go offline", advice);
     check.list(Status::Problem, "wouldFallBelowMinIsr", below, "would fall below min.insync.replicas", advice);

@@ -18,14 +18,14 @@ pub(super) const SILENT_AFTER_MS: i64 = 2_000;
 /// A voter lags if it lacks committed records, and has not had the whole log for this long.
 const LAGS_AFTER_MS: i64 = 5_000;
 
-pub(super) struct Facts {
+pub(super) struct Snapshot {
     pub(super) now_ms: i64,
     pub(super) cluster_id: Option<String>,
     /// The registered brokers, and all others that have a replica.
     pub(super) brokers: BTreeMap<i32, Broker>,
     pub(super) racks: BTreeMap<i32, String>,
     /// Why `brokers` may lack fenced brokers that have no replica.
-    pub(super) unlisted_brokers: Option<Gap>,
+    pub(super) unlisted_brokers: Option<DataGap>,
     /// The corruption that each broker has detected. Apache Kafka does not track it.
     pub(super) damage: BTreeMap<i32, DamageReport>,
     /// The services of `ottla serve --with`. The nodes of `--nodes` all report the same ones.
@@ -33,20 +33,20 @@ pub(super) struct Facts {
     pub(super) quorum: Quorum,
     pub(super) topics: Vec<Topic>,
     /// Why `topics` may be incomplete.
-    pub(super) unlisted_topics: Option<Gap>,
+    pub(super) unlisted_topics: Option<DataGap>,
     /// The replicas that moves are adding, by topic and partition.
-    pub(super) adding: Known<Adding>,
+    pub(super) adding: Fetched<Adding>,
     /// The status of the controller's balancer, or null.
     pub(super) balancer: Value,
     /// The partition of each hanging transaction.
     pub(super) hanging: Vec<TopicPartition>,
     /// Why `hanging` may be incomplete.
-    pub(super) unlisted_hanging: Option<Gap>,
+    pub(super) unlisted_hanging: Option<DataGap>,
     /// The tiered storage report of each broker that has or needs a bucket. Apache Kafka has none.
     pub(super) tiers: BTreeMap<i32, TierReport>,
     pub(super) uploads: Vec<Upload>,
     /// Why `uploads` may be incomplete.
-    pub(super) unlisted_uploads: Option<Gap>,
+    pub(super) unlisted_uploads: Option<DataGap>,
 }
 
 /// The upload state of a tiered partition on its leader.
@@ -62,7 +62,7 @@ pub(super) struct Upload {
 
 pub(super) type Adding = BTreeMap<String, BTreeMap<i32, Vec<i32>>>;
 
-impl Facts {
+impl Snapshot {
     pub(super) fn partitions(&self) -> impl Iterator<Item = (&Topic, &MetadataResponsePartition)> {
         self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
     }
@@ -84,30 +84,30 @@ impl Facts {
 
 /// Why something could not be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Gap {
+pub(super) struct DataGap {
     /// A clause that follows "because".
     pub(super) reason: String,
     /// Whether a retry may succeed, unlike with a missing permission or an old version.
     pub(super) may_pass: bool,
 }
 
-pub(super) type Known<T> = Result<T, Gap>;
+pub(super) type Fetched<T> = Result<T, DataGap>;
 
-impl Gap {
-    pub(super) fn lasting(reason: impl Into<String>) -> Gap {
-        Gap { reason: reason.into(), may_pass: false }
+impl DataGap {
+    pub(super) fn permanent(reason: impl Into<String>) -> DataGap {
+        DataGap { reason: reason.into(), may_pass: false }
     }
 
-    pub(super) fn passing(reason: impl Into<String>) -> Gap {
-        Gap { reason: reason.into(), may_pass: true }
+    pub(super) fn transient(reason: impl Into<String>) -> DataGap {
+        DataGap { reason: reason.into(), may_pass: true }
     }
 }
 
 pub(super) enum Broker {
     Running {
-        disks: Known<Vec<Disk>>,
+        disks: Fetched<Vec<Disk>>,
         /// `None` on a listener without TLS.
-        certificates: Option<Known<Vec<CertificateInfo>>>,
+        certificates: Option<Fetched<Vec<CertificateInfo>>>,
     },
     /// It is not fenced, but does not respond or has no address on this listener.
     Unreachable(Unreachable),
@@ -138,13 +138,13 @@ pub(super) struct Disk {
 
 pub(super) struct Topic {
     pub(super) name: String,
-    pub(super) min_isr: Known<usize>,
+    pub(super) min_isr: Fetched<usize>,
     pub(super) partitions: Vec<MetadataResponsePartition>,
 }
 
 impl Topic {
     /// Returns the effective minimum ISR, which as in Kafka is capped at the number of replicas.
-    pub(super) fn needed(&self, partition: &MetadataResponsePartition) -> Result<usize, &Gap> {
+    pub(super) fn needed(&self, partition: &MetadataResponsePartition) -> Result<usize, &DataGap> {
         self.min_isr.as_ref().map(|min_isr| partition.replica_nodes.len().min(*min_isr))
     }
 }
@@ -153,7 +153,7 @@ pub(super) enum Quorum {
     Led(Leader),
     /// No leader has answered, for this reason.
     Leaderless(String),
-    Unknown(Gap),
+    Unknown(DataGap),
 }
 
 /// The quorum as its leader sees it.
@@ -170,7 +170,7 @@ impl Quorum {
         let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id && voter.log_end_offset >= 0);
         match leader.map(|leader| leader.last_fetch_timestamp) {
             None => Quorum::Leaderless("none is elected".to_owned()),
-            Some(now_ms) if now_ms < 0 => Quorum::Unknown(Gap::lasting("Kafka before 3.3 does not tell when a voter has fetched")),
+            Some(now_ms) if now_ms < 0 => Quorum::Unknown(DataGap::permanent("Kafka before 3.3 does not tell when a voter has fetched")),
             Some(now_ms) => Quorum::Led(Leader { now_ms, log }),
         }
     }

@@ -1,4 +1,4 @@
-//! Collects the [`Facts`] for the health checks.
+//! Collects the [`Snapshot`] for the health checks.
 //!
 //! Invariant: all brokers are queried concurrently, so unresponsive nodes and a leaderless quorum
 //! cost one timeout. Invariant: only one broker is queried for all partitions.
@@ -32,8 +32,8 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::facts::{Adding, Broker, Disk, Facts, Gap, Known, Quorum, Topic, Unreachable};
-use super::request::{BATCH, LACKS_RIGHT, UNUSED_NAME, accepted, ask, topic_configs};
+use super::facts::{Adding, Broker, Disk, Snapshot, DataGap, Fetched, Quorum, Topic, Unreachable};
+use super::request::{BATCH, DENIED_PREFIX, UNUSED_NAME, accepted, send_once, topic_configs};
 use super::{hanging, uploads};
 
 const CLIENT_ID: &str = "ottla-health";
@@ -41,7 +41,7 @@ const DESCRIBE_CLUSTER: &str = "Describe on the cluster";
 
 /// Returns the snapshot, or why no broker responds. The outer error is non-retriable, such as a
 /// wrong password. Without `is_whole`, it omits transactions, uploads and the balancer.
-pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool) -> anyhow::Result<Result<Facts, Unreachable>> {
+pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool) -> anyhow::Result<Result<Snapshot, Unreachable>> {
     let cluster = match Cluster::connect(config, CLIENT_ID).await {
         Ok(cluster) => cluster,
         Err(error) => {
@@ -64,7 +64,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     };
 
     let routes: Vec<(i32, Route)> = cluster.metadata().brokers.values().map(|it| (it.id, route(&it.host, it.port))).collect();
-    let mut visits = Visits::default();
+    let mut visits = BrokerProbes::default();
     let (quorum, ()) = tokio::join!(quorum(&routes), visits.add(&routes));
     let (source, metadata) = match visits.newest_metadata(&quorum).await {
         Ok(found) => found,
@@ -81,7 +81,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     let routes: Vec<(i32, Route)> = unvisited.map(|it| (it.node_id, route(&it.host, it.port))).collect();
     visits.add(&routes).await;
 
-    let Visits { mut brokers, connections, mut stored_topics, damage, services, tiers, sizes } = visits;
+    let BrokerProbes { mut brokers, connections, mut stored_topics, damage, services, tiers, sizes } = visits;
     let fenced = fenced_brokers(&source).await;
     brokers.extend(fenced.iter().flatten().map(|id| (*id, Broker::Fenced)));
     // A broker without this listener is not in the broker list, but may be live. An ISR member can
@@ -114,7 +114,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     let min_isrs = largest_min_isrs(&source, &connections, &names).await;
     let topics = topics.into_iter().zip(min_isrs).map(|((name, partitions), min_isr)| Topic { name, min_isr, partitions });
 
-    let mut facts = Facts {
+    let mut facts = Snapshot {
         now_ms: SystemClock::new().now_ms(),
         cluster_id: metadata.cluster_id,
         brokers,
@@ -143,14 +143,14 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     // This comes last, because a request that times out at the controller closes the connection.
     if facts.partitions().any(|(_, partition)| partition.isr_nodes.len() < partition.replica_nodes.len()) {
         facts.adding = match facts.quorum {
-            Quorum::Leaderless(_) => Err(Gap::passing("only the quorum's leader knows which replicas are being moved")),
+            Quorum::Leaderless(_) => Err(DataGap::transient("only the quorum's leader knows which replicas are being moved")),
             Quorum::Led(_) => adding_replicas(&source).await,
             // With ZooKeeper, only the broker that is the controller answers.
             Quorum::Unknown(_) => adding_replicas(connections.get(&metadata.controller_id).unwrap_or(&source)).await,
         };
     }
     if is_whole && matches!(facts.quorum, Quorum::Led(_)) {
-        facts.balancer = ask(&source, &balancer_status::request()).await.ok().and_then(|it| balancer_status::in_response(&it)).into();
+        facts.balancer = send_once(&source, &balancer_status::request()).await.ok().and_then(|it| balancer_status::in_response(&it)).into();
     }
     Ok(Ok(facts))
 }
@@ -184,23 +184,23 @@ impl Route {
     }
 
     /// Does one more handshake, because a connection does not keep the certificates.
-    async fn certificates(&self, connection: &Connection, tls: &ClientTls) -> Known<Vec<CertificateInfo>> {
+    async fn certificates(&self, connection: &Connection, tls: &ClientTls) -> Fetched<Vec<CertificateInfo>> {
         let handshake = async { TlsStream::connect(TcpStream::connect(connection.peer()).await?, &self.host, tls).await };
         match tokio::time::timeout(self.options.setup_timeout, handshake).await {
             Ok(Ok(stream)) => Ok(ottla_security::internal::certificates(&stream, tls)),
-            Ok(Err(error)) => Err(Gap::passing(format!("a handshake with {} failed: {error}", connection.peer()))),
-            Err(_) => Err(Gap::passing(format!("{} did not finish a handshake in time", connection.peer()))),
+            Ok(Err(error)) => Err(DataGap::transient(format!("a handshake with {} failed: {error}", connection.peer()))),
+            Err(_) => Err(DataGap::transient(format!("{} did not finish a handshake in time", connection.peer()))),
         }
     }
 
     /// Connects to the broker, and reads its state and the contents of its disks.
-    async fn visit(&self) -> Result<(Connection, Broker, Stored), Unreachable> {
+    async fn probe(&self) -> Result<(Connection, Broker, DiskContents), Unreachable> {
         let connection = self.connect().await?;
         let certificates = match self.credentials.tls() {
             Some(tls) => Some(self.certificates(&connection, tls).await),
             None => None,
         };
-        let mut stored = Stored::default();
+        let mut stored = DiskContents::default();
         let disks = disks(&connection, &mut stored).await;
         Ok((connection, Broker::Running { disks, certificates }, stored))
     }
@@ -208,7 +208,7 @@ impl Route {
 
 /// What one broker's disks hold.
 #[derive(Default)]
-struct Stored {
+struct DiskContents {
     topics: Vec<String>,
     damage: DamageReport,
     services: Vec<ServiceReport>,
@@ -218,7 +218,7 @@ struct Stored {
 
 /// The collected responses of all brokers.
 #[derive(Default)]
-struct Visits {
+struct BrokerProbes {
     brokers: BTreeMap<i32, Broker>,
     connections: BTreeMap<i32, Connection>,
     /// The topics in the log directories. A broker names them even if the user may not see them.
@@ -229,12 +229,12 @@ struct Visits {
     sizes: BTreeMap<i32, BTreeMap<TopicPartition, i64>>,
 }
 
-impl Visits {
+impl BrokerProbes {
     async fn add(&mut self, routes: &[(i32, Route)]) {
         let mut tasks = JoinSet::new();
         for (id, route) in routes {
             let (id, route) = (*id, route.clone());
-            tasks.spawn(async move { (id, route.visit().await) });
+            tasks.spawn(async move { (id, route.probe().await) });
         }
         for (id, outcome) in tasks.join_all().await {
             let broker = match outcome {
@@ -269,7 +269,7 @@ impl Visits {
         // In version 0 an empty list means all topics.
         let topics = (source.version_of::<MetadataRequest>() == Ok(0)).then(Vec::new);
         let request = MetadataRequest { topics, ..Default::default() };
-        let answer = ask(&source, &request).await.and_then(|it| accepted(it.error_code, DESCRIBE_CLUSTER).map(|()| it));
+        let answer = send_once(&source, &request).await.and_then(|it| accepted(it.error_code, DESCRIBE_CLUSTER).map(|()| it));
         match answer {
             Ok(metadata) if !metadata.brokers.is_empty() => Ok((source, metadata)),
             Ok(_) => Err(Unreachable { reason: format!("{} knows no broker that serves", source.peer()), ..Default::default() }),
@@ -279,14 +279,14 @@ impl Visits {
 }
 
 /// Returns a broker's log directories, and adds what they hold to `stored`.
-async fn disks(connection: &Connection, stored: &mut Stored) -> Known<Vec<Disk>> {
+async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Vec<Disk>> {
     let has_tagged_fields = connection.version_of::<DescribeLogDirsRequest>().is_ok_and(|version| version >= 2);
     let mut unknown_tagged_fields = Default::default();
     if has_tagged_fields {
         unknown_tagged_fields = report::request();
         ottla_tiered_storage::report::request(&mut unknown_tagged_fields);
     }
-    let response = ask(connection, &DescribeLogDirsRequest { topics: None, unknown_tagged_fields }).await?;
+    let response = send_once(connection, &DescribeLogDirsRequest { topics: None, unknown_tagged_fields }).await?;
     stored.damage = DamageReport::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
     stored.services = service_report::from_fields(&response.unknown_tagged_fields);
     stored.tiers = TierReport::from_fields(&response.unknown_tagged_fields);
@@ -326,11 +326,11 @@ async fn quorum(routes: &[(i32, Route)]) -> Quorum {
         Quorum::Leaderless(_) => (1, 0),
         Quorum::Unknown(_) => (0, 0),
     });
-    best.unwrap_or_else(|| Quorum::Unknown(Gap::passing("no broker answers")))
+    best.unwrap_or_else(|| Quorum::Unknown(DataGap::transient("no broker answers")))
 }
 
-async fn quorum_at(route: &Route) -> Known<Quorum> {
-    let connection = route.connect().await.map_err(|unreachable| Gap::passing(unreachable.reason))?;
+async fn quorum_at(route: &Route) -> Fetched<Quorum> {
+    let connection = route.connect().await.map_err(|unreachable| DataGap::transient(unreachable.reason))?;
     let partitions = vec![PartitionData::default()];
     let topics = vec![TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions, ..Default::default() }];
     let response = match connection.send(&DescribeQuorumRequest { topics, ..Default::default() }).await {
@@ -339,9 +339,9 @@ async fn quorum_at(route: &Route) -> Known<Quorum> {
             return Ok(Quorum::Leaderless(format!("none answered within {} ms", timeout.as_millis())));
         }
         Err(error) if error.is_unsupported_version() => {
-            return Err(Gap::lasting("the brokers do not serve DescribeQuorum; they may use ZooKeeper"));
+            return Err(DataGap::permanent("the brokers do not serve DescribeQuorum; they may use ZooKeeper"));
         }
-        Err(error) => return Err(Gap::passing(error.to_string())),
+        Err(error) => return Err(DataGap::transient(error.to_string())),
     };
     let log = response.topics.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
     match accepted(response.error_code, DESCRIBE_CLUSTER).and_then(|()| accepted(log.error_code, DESCRIBE_CLUSTER)) {
@@ -351,18 +351,18 @@ async fn quorum_at(route: &Route) -> Known<Quorum> {
     }
 }
 
-async fn fenced_brokers(source: &Connection) -> Known<Vec<i32>> {
+async fn fenced_brokers(source: &Connection) -> Fetched<Vec<i32>> {
     if !source.version_of::<DescribeClusterRequest>().is_ok_and(|version| version >= 2) {
-        return Err(Gap::lasting("Kafka before 4.0 does not list a fenced broker that has no replicas"));
+        return Err(DataGap::permanent("Kafka before 4.0 does not list a fenced broker that has no replicas"));
     }
-    let response = ask(source, &DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() }).await?;
+    let response = send_once(source, &DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() }).await?;
     accepted(response.error_code, DESCRIBE_CLUSTER)?;
     Ok(response.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id).collect())
 }
 
 /// Checks by name whether ACLs hide any of these topics. A full listing silently omits topics that
 /// the user may not describe, while a request by name is denied.
-async fn none_is_hidden(source: &Connection, names: BTreeSet<String>) -> Known<()> {
+async fn none_is_hidden(source: &Connection, names: BTreeSet<String>) -> Fetched<()> {
     if names.is_empty() {
         return Ok(());
     }
@@ -370,8 +370,8 @@ async fn none_is_hidden(source: &Connection, names: BTreeSet<String>) -> Known<(
     // Versions that always auto-create topics cannot encode this request, so it is not sent.
     let request = MetadataRequest { topics: Some(topics.collect()), allow_auto_topic_creation: false, ..Default::default() };
     let denied = ErrorCode::TopicAuthorizationFailed.code();
-    if ask(source, &request).await?.topics.iter().any(|topic| topic.error_code == denied) {
-        return Err(Gap::lasting(format!("{LACKS_RIGHT} Describe on some topics")));
+    if send_once(source, &request).await?.topics.iter().any(|topic| topic.error_code == denied) {
+        return Err(DataGap::permanent(format!("{DENIED_PREFIX} Describe on some topics")));
     }
     Ok(())
 }
@@ -386,9 +386,9 @@ struct MinIsr {
 
 /// Returns `min.insync.replicas` of each topic, in the order of `names`. Without ELR the brokers'
 /// values may differ, and any replica may become the leader, so the largest counts.
-async fn largest_min_isrs(source: &Connection, connections: &BTreeMap<i32, Connection>, names: &[&str]) -> Vec<Known<usize>> {
+async fn largest_min_isrs(source: &Connection, connections: &BTreeMap<i32, Connection>, names: &[&str]) -> Vec<Fetched<usize>> {
     let told = min_isrs(source, names).await;
-    let mut of_brokers: Known<usize> = Ok(0);
+    let mut of_brokers: Fetched<usize> = Ok(0);
     // One topic that inherits shows a broker's value for all of them.
     let heir = told.iter().position(|it| matches!(it, Ok(MinIsr { is_inherited: true, .. })));
     if let Some(heir) = heir {
@@ -412,7 +412,7 @@ async fn largest_min_isrs(source: &Connection, connections: &BTreeMap<i32, Conne
 }
 
 /// Returns each topic's `min.insync.replicas` on one broker, in the order of `names`.
-async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Known<MinIsr>> {
+async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Fetched<MinIsr>> {
     const KEY: &str = "min.insync.replicas";
     const DYNAMIC_TOPIC_CONFIG: i8 = 1;
     let mut values = Vec::new();
@@ -421,14 +421,14 @@ async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Known<MinIsr>> {
             let config = configs.iter().find(|config| config.name == KEY);
             let value = config.and_then(|config| config.value.as_deref()?.parse::<usize>().ok());
             let is_inherited = config.is_some_and(|config| config.config_source != DYNAMIC_TOPIC_CONFIG);
-            value.map(|replicas| MinIsr { replicas, is_inherited }).ok_or_else(|| Gap::lasting(format!("the brokers do not tell {KEY}")))
+            value.map(|replicas| MinIsr { replicas, is_inherited }).ok_or_else(|| DataGap::permanent(format!("the brokers do not tell {KEY}")))
         }));
     }
     values
 }
 
-async fn adding_replicas(controller: &Connection) -> Known<Adding> {
-    let response = ask(controller, &ListPartitionReassignmentsRequest::default()).await?;
+async fn adding_replicas(controller: &Connection) -> Fetched<Adding> {
+    let response = send_once(controller, &ListPartitionReassignmentsRequest::default()).await?;
     accepted(response.error_code, "Describe on the cluster, to see which replicas are being moved")?;
     let mut adding = Adding::new();
     for topic in response.topics {

@@ -16,14 +16,14 @@ use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition,
 use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListOffsetsRequest, ListTransactionsRequest};
 use tokio::task::JoinSet;
 
-use super::facts::{Broker, Facts, Gap, Known};
-use super::request::{BATCH, UNUSED_NAME, accepted, ask};
+use super::facts::{Broker, Snapshot, DataGap, Fetched};
+use super::request::{BATCH, UNUSED_NAME, accepted, send_once};
 
 /// The default of `transaction.max.timeout.ms`. A producer may still end a younger transaction.
 pub(crate) const OLD_AFTER_MS: i64 = 15 * 60_000;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Open {
+struct OpenTxn {
     partition: TopicPartition,
     leader: i32,
     producer_id: i64,
@@ -31,7 +31,7 @@ struct Open {
 }
 
 /// Returns the partition of each hanging transaction, and why the list may be incomplete.
-pub(super) async fn find(connections: &BTreeMap<i32, Connection>, facts: &Facts) -> (Vec<TopicPartition>, Option<Gap>) {
+pub(super) async fn find(connections: &BTreeMap<i32, Connection>, facts: &Snapshot) -> (Vec<TopicPartition>, Option<DataGap>) {
     let all = by_topic(facts.partitions().map(|(topic, it)| (it.leader_id, (topic.name.as_str(), it.partition_index))));
     let (mut suspects, gap) = old_transactions(connections, all, facts.now_ms).await;
     if suspects.is_empty() {
@@ -52,12 +52,12 @@ async fn old_transactions(
     connections: &BTreeMap<i32, Connection>,
     by_leader: BTreeMap<i32, Vec<(&str, i32)>>,
     now_ms: i64,
-) -> (BTreeSet<Open>, Option<Gap>) {
+) -> (BTreeSet<OpenTxn>, Option<DataGap>) {
     let (mut found, mut gap) = (BTreeSet::new(), None);
     let mut tasks = JoinSet::new();
     for (leader, partitions) in by_leader {
         let Some(connection) = connections.get(&leader) else {
-            gap = Some(Gap::passing("some partitions have no leader that answers"));
+            gap = Some(DataGap::transient("some partitions have no leader that answers"));
             continue;
         };
         let mut requests = Vec::new();
@@ -68,7 +68,7 @@ async fn old_transactions(
             }
             requests.push(request);
         }
-        tasks.spawn(ask_leader(connection.clone(), leader, requests, now_ms));
+        tasks.spawn(query_leader(connection.clone(), leader, requests, now_ms));
     }
     for (open, of_leader) in tasks.join_all().await {
         found.extend(open);
@@ -77,7 +77,7 @@ async fn old_transactions(
     (found, gap)
 }
 
-async fn ask_leader(connection: Connection, leader: i32, requests: Vec<DescribeProducersRequest>, now_ms: i64) -> (Vec<Open>, Option<Gap>) {
+async fn query_leader(connection: Connection, leader: i32, requests: Vec<DescribeProducersRequest>, now_ms: i64) -> (Vec<OpenTxn>, Option<DataGap>) {
     let (mut found, mut gap) = (Vec::new(), None);
     for mut request in requests {
         if let Err(gap) = retain_unstable(&connection, &mut request.topics).await {
@@ -86,7 +86,7 @@ async fn ask_leader(connection: Connection, leader: i32, requests: Vec<DescribeP
         if request.topics.is_empty() {
             continue;
         }
-        let response = match ask(&connection, &request).await {
+        let response = match send_once(&connection, &request).await {
             Ok(response) => response,
             Err(gap) => return (found, Some(gap)),
         };
@@ -97,7 +97,7 @@ async fn ask_leader(connection: Connection, leader: i32, requests: Vec<DescribeP
                     let (producer_id, start_offset) = (producer.producer_id, producer.current_txn_start_offset);
                     if start_offset >= 0 && now_ms.saturating_sub(producer.last_timestamp) > OLD_AFTER_MS {
                         let partition = TopicPartition::new(topic.name.clone(), partition.partition_index);
-                        found.push(Open { partition, leader, producer_id, start_offset });
+                        found.push(OpenTxn { partition, leader, producer_id, start_offset });
                     }
                 }
             }
@@ -107,7 +107,7 @@ async fn ask_leader(connection: Connection, leader: i32, requests: Vec<DescribeP
 }
 
 /// Removes the partitions whose last stable offset has reached their end. Those with an error stay.
-async fn retain_unstable(connection: &Connection, topics: &mut Vec<TopicRequest>) -> Known<()> {
+async fn retain_unstable(connection: &Connection, topics: &mut Vec<TopicRequest>) -> Fetched<()> {
     // In this order, records that arrive between the requests do not look like a transaction.
     let ends = latest_offsets(connection, topics, IsolationLevel::ReadUncommitted).await?;
     let stable = latest_offsets(connection, topics, IsolationLevel::ReadCommitted).await?;
@@ -125,7 +125,7 @@ async fn latest_offsets(
     connection: &Connection,
     topics: &[TopicRequest],
     isolation: IsolationLevel,
-) -> Known<BTreeMap<TopicPartition, i64>> {
+) -> Fetched<BTreeMap<TopicPartition, i64>> {
     const LATEST: i64 = -1;
     let mut request = ListOffsetsRequest { replica_id: -1, isolation_level: isolation as i8, ..Default::default() };
     for topic in topics {
@@ -134,7 +134,7 @@ async fn latest_offsets(
         request.topics.push(ListOffsetsTopic { name: topic.name.clone(), partitions, ..Default::default() });
     }
     let mut offsets = BTreeMap::new();
-    for topic in ask(connection, &request).await?.topics {
+    for topic in send_once(connection, &request).await?.topics {
         for partition in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::None.code()) {
             offsets.insert(TopicPartition::new(topic.name.clone(), partition.partition_index), partition.offset);
         }
@@ -146,29 +146,29 @@ async fn latest_offsets(
 /// every coordinator responds in full, because the user may abort the ones that are missing.
 async fn coordinated(
     connections: &BTreeMap<i32, Connection>,
-    facts: &Facts,
-    suspects: &BTreeSet<Open>,
-) -> Known<BTreeSet<(i64, TopicPartition)>> {
-    const RIGHT: &str = "Describe on all transactional ids";
+    facts: &Snapshot,
+    suspects: &BTreeSet<OpenTxn>,
+) -> Fetched<BTreeSet<(i64, TopicPartition)>> {
+    const PERMISSION: &str = "Describe on all transactional ids";
     if facts.brokers.values().any(|broker| matches!(broker, Broker::Unreachable(_)))
         || facts.partitions().any(|(topic, it)| topic.name == TRANSACTION_STATE && !connections.contains_key(&it.leader_id))
     {
-        return Err(Gap::passing("a transaction coordinator does not answer"));
+        return Err(DataGap::transient("a transaction coordinator does not answer"));
     }
     let producer_ids: BTreeSet<i64> = suspects.iter().map(|open| open.producer_id).collect_set();
     let list = ListTransactionsRequest { producer_id_filters: producer_ids.into_iter().collect(), ..Default::default() };
     let mut live = BTreeSet::new();
     for connection in connections.values() {
-        let listed = ask(connection, &list).await?;
-        accepted(listed.error_code, RIGHT)?;
+        let listed = send_once(connection, &list).await?;
+        accepted(listed.error_code, PERMISSION)?;
         let mut transactional_ids: Vec<String> = listed.transaction_states.into_iter().map(|it| it.transactional_id).collect();
         transactional_ids.push(UNUSED_NAME.to_owned());
-        let described = ask(connection, &DescribeTransactionsRequest { transactional_ids, ..Default::default() }).await?;
+        let described = send_once(connection, &DescribeTransactionsRequest { transactional_ids, ..Default::default() }).await?;
         for state in described.transaction_states {
             match ErrorCode::from_code(state.error_code) {
                 ErrorCode::TransactionalIdNotFound => {}
                 code if state.transactional_id == UNUSED_NAME && code != ErrorCode::TransactionalIdAuthorizationFailed => {}
-                _ => accepted(state.error_code, RIGHT)?,
+                _ => accepted(state.error_code, PERMISSION)?,
             }
             for topic in state.topics {
                 for partition in topic.partitions {

@@ -12,7 +12,7 @@ mod can_stop;
 mod facts;
 mod gather;
 mod hanging;
-mod judge;
+mod checks;
 mod report;
 mod request;
 mod screen;
@@ -33,11 +33,11 @@ use ottla_cli::session::{Session, runtime};
 use ottla_cli::{connect, time};
 use ottla_client::ClientConfig;
 use report::{Report, Status};
-pub(crate) use request::LACKS_RIGHT;
+pub(crate) use request::DENIED_PREFIX;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// The default request timeout per node. `--timeout` overrides it.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limit of `--wait` without a value.
 const DEFAULT_WAIT: Duration = Duration::from_secs(600);
 /// A voter that was stopped just before this command looks alive until it has been silent for
@@ -64,7 +64,7 @@ pub(super) fn command() -> Command {
     args::with_general_args(command)
 }
 
-struct Question {
+struct HealthArgs {
     can_stop: Option<i32>,
     /// Zero without `--wait`.
     wait: Duration,
@@ -72,8 +72,8 @@ struct Question {
     answer_within: Duration,
 }
 
-impl Question {
-    fn read(options: &Options) -> Result<Question, Usage> {
+impl HealthArgs {
+    fn read(options: &Options) -> Result<HealthArgs, Usage> {
         if let Some(word) = options.stray().first() {
             return Err(Usage(format!("unexpected argument '{word}'")));
         }
@@ -83,11 +83,11 @@ impl Question {
             Some("") => DEFAULT_WAIT,
             Some(text) => Duration::from_millis(time::duration_ms(text).map_err(|why| Usage(format!("--wait: {why}")))?.unsigned_abs()),
         };
-        Ok(Question {
+        Ok(HealthArgs {
             can_stop: options.parsed("can-stop")?,
             wait,
             fails_on_warning: options.has("fail-on-warning"),
-            answer_within: options.wait_limit()?.unwrap_or(ANSWER_WITHIN),
+            answer_within: options.wait_limit()?.unwrap_or(REQUEST_TIMEOUT),
         })
     }
 }
@@ -98,11 +98,11 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     for notice in options.notices() {
         session.warn(notice);
     }
-    let question = Question::read(&options)?;
+    let question = HealthArgs::read(&options)?;
     let config = connect::admin_config(session, &options, None)?.with_call_timeout(question.answer_within);
     session.log_to_stderr();
     let runtime = runtime()?;
-    let report = runtime.block_on(answer(session, &config, &question));
+    let report = runtime.block_on(poll_report(session, &config, &question));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     let report = report?;
@@ -119,16 +119,16 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 }
 
 /// Polls the cluster until waiting cannot improve the report, or `--wait` expires.
-async fn answer(session: &mut Session, config: &ClientConfig, question: &Question) -> anyhow::Result<Report> {
+async fn poll_report(session: &mut Session, config: &ClientConfig, question: &HealthArgs) -> anyhow::Result<Report> {
     let began = Instant::now();
     let mut told = "";
     loop {
         let look = Instant::now();
         let gathering = gather::facts(config, question.answer_within, question.can_stop.is_none());
         let mut report = match (session.with_progress("Asking the nodes", gathering).await?, question.can_stop) {
-            (Ok(facts), None) => judge::cluster(&facts),
-            (Ok(facts), Some(node)) => can_stop::judge(&facts, node),
-            (Err(unreachable), node) => judge::unreachable(&unreachable, node),
+            (Ok(facts), None) => checks::cluster(&facts),
+            (Ok(facts), Some(node)) => can_stop::evaluate(&facts, node),
+            (Err(unreachable), node) => checks::unreachable(&unreachable, node),
         };
         if question.fails_on_warning {
             report.count_warnings_as_problems();
@@ -154,10 +154,10 @@ async fn answer(session: &mut Session, config: &ClientConfig, question: &Questio
 }
 
 /// Checks the cluster once, and returns what `--output json` prints.
-pub(crate) async fn look(config: &ClientConfig) -> anyhow::Result<serde_json::Value> {
-    let report = match gather::facts(&config.clone().with_call_timeout(ANSWER_WITHIN), ANSWER_WITHIN, true).await? {
-        Ok(facts) => judge::cluster(&facts),
-        Err(unreachable) => judge::unreachable(&unreachable, None),
+pub(crate) async fn check_once(config: &ClientConfig) -> anyhow::Result<serde_json::Value> {
+    let report = match gather::facts(&config.clone().with_call_timeout(REQUEST_TIMEOUT), REQUEST_TIMEOUT, true).await? {
+        Ok(facts) => checks::cluster(&facts),
+        Err(unreachable) => checks::unreachable(&unreachable, None),
     };
     Ok(report.to_json())
 }

@@ -6,10 +6,10 @@ use ottla_admin_tools::counts::counted;
 use ottla_cli::exit::excerpt;
 use serde_json::{Value, json};
 
-use super::facts::Gap;
+use super::facts::DataGap;
 
 /// The maximum number of items per finding in JSON.
-const KEPT_ITEMS: usize = 100;
+const MAX_ITEMS: usize = 100;
 
 /// The check whose warnings never count as problems. Leaders are uneven after every restart, and a
 /// script that waits between two restarts must not stop for that.
@@ -89,7 +89,7 @@ pub(super) struct Check {
     pub(super) applies: bool,
     /// The worst come first.
     pub(super) findings: Vec<Finding>,
-    pub(super) gaps: Vec<Gap>,
+    pub(super) gaps: Vec<DataGap>,
 }
 
 /// One kind of problem, with the affected items.
@@ -137,14 +137,14 @@ impl Check {
     }
 
     /// Marks the findings so far as ones that waiting cannot fix.
-    pub(super) fn mark_lasting(&mut self) {
+    pub(super) fn mark_permanent(&mut self) {
         for finding in &mut self.findings {
             finding.is_lasting = true;
         }
     }
 
     /// Records why a part was not checked. Keeps only the first reasons, since most are alike.
-    pub(super) fn skip(&mut self, gap: Option<&Gap>) {
+    pub(super) fn skip(&mut self, gap: Option<&DataGap>) {
         if let Some(gap) = gap.filter(|gap| self.gaps.len() < 3 && !self.gaps.contains(gap)) {
             self.gaps.push(gap.clone());
         }
@@ -186,7 +186,7 @@ impl Items {
 
     pub(super) fn add(&mut self, name: fmt::Arguments<'_>) {
         self.count += 1;
-        if self.first.len() < KEPT_ITEMS {
+        if self.first.len() < MAX_ITEMS {
             self.first.push(name.to_string());
         }
     }

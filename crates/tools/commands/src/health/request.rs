@@ -9,7 +9,7 @@ use ottla_wire::protocol::messages::DescribeConfigsRequest;
 use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_wire::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
-use super::facts::{Gap, Known};
+use super::facts::{DataGap, Fetched};
 
 /// The maximum number of topics or partitions per request, so that any node responds in time.
 pub(super) const BATCH: usize = 5_000;
@@ -19,32 +19,32 @@ pub(super) const BATCH: usize = 5_000;
 pub(super) const UNUSED_NAME: &str = "ottla-health-unused-name";
 
 /// The prefix of every reason that is a missing permission.
-pub(crate) const LACKS_RIGHT: &str = "this user lacks";
+pub(crate) const DENIED_PREFIX: &str = "this user lacks";
 
-pub(super) async fn ask<R: Request>(connection: &Connection, request: &R) -> Known<R::Response> {
+pub(super) async fn send_once<R: Request>(connection: &Connection, request: &R) -> Fetched<R::Response> {
     connection.send(request).await.map_err(|error| {
         if error.is_unsupported_version() {
-            Gap::lasting(format!("the brokers do not serve {}", R::KEY.name()))
+            DataGap::permanent(format!("the brokers do not serve {}", R::KEY.name()))
         } else {
-            Gap::passing(error.to_string())
+            DataGap::transient(error.to_string())
         }
     })
 }
 
 /// Checks a response's error code. `right` is the permission that the request needs.
-pub(super) fn accepted(code: i16, right: &str) -> Known<()> {
+pub(super) fn accepted(code: i16, right: &str) -> Fetched<()> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
         ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed | ErrorCode::TransactionalIdAuthorizationFailed => {
-            Err(Gap::lasting(format!("{LACKS_RIGHT} {right}")))
+            Err(DataGap::permanent(format!("{DENIED_PREFIX} {right}")))
         }
-        ErrorCode::UnsupportedVersion => Err(Gap::lasting("the cluster does not serve the request")),
-        other => Err(Gap::passing(format!("a broker answered {}", other.name()))),
+        ErrorCode::UnsupportedVersion => Err(DataGap::permanent("the cluster does not serve the request")),
+        other => Err(DataGap::transient(format!("a broker answered {}", other.name()))),
     }
 }
 
 /// Returns these configs of each topic, in the order of `names`.
-pub(super) async fn topic_configs(source: &Connection, names: &[&str], keys: &[&str]) -> Vec<Known<Vec<DescribeConfigsResourceResult>>> {
+pub(super) async fn topic_configs(source: &Connection, names: &[&str], keys: &[&str]) -> Vec<Fetched<Vec<DescribeConfigsResourceResult>>> {
     const TOPIC: i8 = 2;
     let resource = |name: &&str| DescribeConfigsResource {
         resource_type: TOPIC,
@@ -55,7 +55,7 @@ pub(super) async fn topic_configs(source: &Connection, names: &[&str], keys: &[&
     let (mut values, right) = (Vec::new(), format!("DescribeConfigs on some topics, to read {}", keys[0]));
     for batch in names.chunks(BATCH) {
         let request = DescribeConfigsRequest { resources: batch.iter().map(resource).collect(), ..Default::default() };
-        let mut results = match ask(source, &request).await {
+        let mut results = match send_once(source, &request).await {
             Ok(response) => response.results.into_iter().map(|it| (it.resource_name, (it.error_code, it.configs))).collect_map(),
             Err(gap) => {
                 values.resize(names.len(), Err(gap));

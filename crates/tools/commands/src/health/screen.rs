@@ -1,6 +1,6 @@
 //! Lays a report out as text that fits on one screen, however much is wrong.
 
-use ottla_cli::output::{Cut, Tone, cut, paint, printable, wrapped};
+use ottla_cli::output::{Elide, Tone, cut, paint, printable, wrapped};
 
 use super::report::{Check, Report, Status};
 
@@ -96,7 +96,7 @@ fn add_check(lines: &mut Vec<String>, check: &Check, detail: &Detail, room: usiz
         for part in parts {
             let (label, tone) = status.take().map_or(("", Tone::Normal), |status| (status.name(), tone(status)));
             let label = paint(&format!("{label:<STATUS_COLUMNS$}"), tone, color);
-            lines.push(format!("{name:<NAME_COLUMNS$}{label}{}", cut(&part, room, Cut::End)));
+            lines.push(format!("{name:<NAME_COLUMNS$}{label}{}", cut(&part, room, Elide::End)));
             name = "";
         }
     }

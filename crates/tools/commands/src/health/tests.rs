@@ -6,9 +6,9 @@ use ottla_wire::protocol::messages::describe_log_dirs_response::{DescribeLogDirs
 use ottla_wire::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
 
-use super::facts::{Adding, Broker, Disk, Facts, Gap, Known, Quorum, Topic, Unreachable, Upload};
+use super::facts::{Adding, Broker, Disk, Snapshot, DataGap, Fetched, Quorum, Topic, Unreachable, Upload};
 use super::report::{Report, Status};
-use super::{can_stop, judge, screen};
+use super::{can_stop, checks, screen};
 
 const NOW_MS: i64 = 1_800_000_000_000;
 const DAY_MS: i64 = 86_400_000;
@@ -18,7 +18,7 @@ fn disk(total_bytes: i64, usable_bytes: i64) -> Disk {
     Disk { path: "/data".to_owned(), is_offline: false, total_bytes, usable_bytes, is_cordoned: false, topics: Vec::new() }
 }
 
-fn with_disks(disks: Known<Vec<Disk>>) -> Broker {
+fn with_disks(disks: Fetched<Vec<Disk>>) -> Broker {
     Broker::Running { disks, certificates: None }
 }
 
@@ -59,8 +59,8 @@ fn topic(name: &str, partitions: &[(&[i32], &[i32])]) -> Topic {
 const ALL: &[i32] = &[1, 2, 3];
 
 /// Returns three nodes that are brokers and voters, and have nothing wrong.
-fn healthy() -> Facts {
-    Facts {
+fn healthy() -> Snapshot {
+    Snapshot {
         now_ms: NOW_MS,
         cluster_id: None,
         brokers: BTreeMap::from([1, 2, 3].map(|id| (id, with_disks(Ok(vec![disk(100, 50)]))))),
@@ -92,7 +92,7 @@ fn kinds(report: &Report) -> Vec<&'static str> {
 #[test]
 fn a_healthy_cluster_has_a_line_for_each_check() {
     assert_eq!(
-        screen::lines(&judge::cluster(&healthy()), Some(80), false),
+        screen::lines(&checks::cluster(&healthy()), Some(80), false),
         [
             "The cluster is healthy.",
             "",
@@ -113,7 +113,7 @@ fn a_partition_counts_once_under_its_worst_state() {
     let mut facts = healthy();
     facts.topics = vec![topic("t", &[(ALL, &[]), (ALL, &[1]), (ALL, &[1, 2]), (ALL, ALL), (&[1], &[1])])];
     assert_eq!(
-        messages(&judge::cluster(&facts)),
+        messages(&checks::cluster(&facts)),
         ["1 partition offline: t-0", "1 partition below min.insync.replicas: t-1", "1 partition under-replicated: t-2"]
     );
 }
@@ -123,28 +123,28 @@ fn a_replica_that_a_move_adds_is_not_missing() {
     let mut facts = healthy();
     facts.topics = vec![topic("t", &[(ALL, &[1, 2]), (ALL, &[1, 3])])];
     facts.adding = Ok(Adding::from([("t".to_owned(), BTreeMap::from([(0, vec![3]), (1, vec![3])]))]));
-    assert_eq!(messages(&judge::cluster(&facts)), ["1 partition under-replicated: t-1"]);
+    assert_eq!(messages(&checks::cluster(&facts)), ["1 partition under-replicated: t-1"]);
 }
 
 #[test]
-fn without_a_majority_the_isr_of_dead_brokers_is_not_believed() {
+fn dead_isr_members_do_not_count_without_a_quorum() {
     let mut facts = healthy();
     facts.brokers.extend([(2, refusing()), (3, refusing())]);
     facts.quorum = quorum(vec![voter(2, -1, 0, 0), voter(1, -1, 0, 0), voter(3, -1, 0, 0)]);
     facts.topics = vec![topic("t", &[(ALL, ALL), (ALL, &[2, 3, 1])])];
-    assert_eq!(kinds(&judge::cluster(&facts)), ["brokerUnreachable", "noQuorumLeader", "offline", "underMinIsr"]);
+    assert_eq!(kinds(&checks::cluster(&facts)), ["brokerUnreachable", "noQuorumLeader", "offline", "underMinIsr"]);
 }
 
 #[test]
-fn voters_are_judged_by_the_clock_of_their_leader() {
+fn voter_lag_uses_the_leaders_clock() {
     let mut facts = healthy();
     facts.now_ms += DAY_MS;
     facts.quorum = quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 7_000, 7_000), voter(3, 40, 100, 6_000)]);
-    assert_eq!(messages(&judge::cluster(&facts)), ["1 voter silent: 2 (for 7 s)", "1 voter behind: 3 (by 60 records)"]);
+    assert_eq!(messages(&checks::cluster(&facts)), ["1 voter silent: 2 (for 7 s)", "1 voter behind: 3 (by 60 records)"]);
 }
 
 #[test]
-fn a_disk_is_a_warning_before_it_is_a_problem() {
+fn filling_disk_is_a_warning_then_a_problem() {
     for (disk, status, expected) in [
         (disk(100 * GIB, 11 * GIB), Status::Ok, None),
         (disk(100 * GIB, 10 * GIB), Status::Warning, Some("diskNearlyFull")),
@@ -154,7 +154,7 @@ fn a_disk_is_a_warning_before_it_is_a_problem() {
     ] {
         let mut facts = healthy();
         facts.brokers.insert(2, with_disks(Ok(vec![disk])));
-        let report = judge::cluster(&facts);
+        let report = checks::cluster(&facts);
         assert_eq!((report.status(), kinds(&report).pop()), (status, expected));
     }
 }
@@ -163,31 +163,31 @@ fn a_disk_is_a_warning_before_it_is_a_problem() {
 fn a_certificate_that_brokers_share_is_named_once() {
     let mut facts = healthy();
     facts.brokers.extend([(1, with_certificate("CN=a", 29)), (2, with_certificate("CN=a", 29)), (3, with_certificate("CN=b", 31))]);
-    let mut report = judge::cluster(&facts);
+    let mut report = checks::cluster(&facts);
     assert_eq!(messages(&report), ["1 certificate expiring within 30 days: CN=a of broker 1 (2027-02-13T08:00:00Z)"]);
     assert_eq!((report.status(), report.obstacle()), (Status::Warning, None));
     report.count_warnings_as_problems();
     assert_eq!(report.status(), Status::Problem);
 
     facts.brokers.insert(3, Broker::Unreachable(Unreachable { reason: "expired".to_owned(), has_expired: true, advice: None }));
-    assert!(kinds(&judge::cluster(&facts)).contains(&"certificateExpired"));
+    assert!(kinds(&checks::cluster(&facts)).contains(&"certificateExpired"));
 }
 
 #[test]
 fn internal_topics_need_no_more_replicas_than_there_are_brokers() {
     let mut facts = healthy();
     facts.topics = vec![topic("__consumer_offsets", &[(&[1], &[1])]), topic("t", &[(&[1], &[1])])];
-    assert_eq!(messages(&judge::cluster(&facts)), ["1 topic with fewer than 3 replicas: __consumer_offsets (1)"]);
+    assert_eq!(messages(&checks::cluster(&facts)), ["1 topic with fewer than 3 replicas: __consumer_offsets (1)"]);
     facts.brokers.retain(|id, _| *id == 1);
-    assert_eq!(judge::cluster(&facts).status(), Status::Ok);
+    assert_eq!(checks::cluster(&facts).status(), Status::Ok);
 }
 
 #[test]
-fn what_was_not_told_is_never_ok() {
-    fn gap() -> Gap {
-        Gap::lasting("of a reason")
+fn missing_data_is_never_reported_as_ok() {
+    fn gap() -> DataGap {
+        DataGap::permanent("of a reason")
     }
-    let changes: [fn(&mut Facts); 6] = [
+    let changes: [fn(&mut Snapshot); 6] = [
         |facts| facts.unlisted_brokers = Some(gap()),
         |facts| facts.unlisted_topics = Some(gap()),
         |facts| facts.unlisted_hanging = Some(gap()),
@@ -198,12 +198,12 @@ fn what_was_not_told_is_never_ok() {
     for change in changes {
         let mut facts = healthy();
         change(&mut facts);
-        let report = judge::cluster(&facts);
+        let report = checks::cluster(&facts);
         assert_eq!((report.status(), report.obstacle()), (Status::Unknown, None));
         assert!(screen::lines(&report, None, false).iter().any(|line| line.ends_with("not checked, because of a reason")));
     }
-    let passing = judge::cluster(&Facts { unlisted_hanging: Some(Gap::passing("loading")), ..healthy() });
-    assert_eq!(passing.obstacle(), Some(("notChecked", "loading")));
+    let transient = checks::cluster(&Snapshot { unlisted_hanging: Some(DataGap::transient("loading")), ..healthy() });
+    assert_eq!(transient.obstacle(), Some(("notChecked", "loading")));
     let old = ReplicaState { last_fetch_timestamp: -1, ..voter(1, 100, 0, 0) };
     assert!(matches!(quorum(vec![old]), Quorum::Unknown(_)));
 }
@@ -211,65 +211,65 @@ fn what_was_not_told_is_never_ok() {
 #[test]
 fn a_node_can_stop_unless_that_makes_something_worse() {
     let mut facts = healthy();
-    assert_eq!(can_stop::judge(&facts, 2).status(), Status::Ok);
-    assert_eq!(kinds(&can_stop::judge(&facts, 9)), ["unknownNode"]);
+    assert_eq!(can_stop::evaluate(&facts, 2).status(), Status::Ok);
+    assert_eq!(kinds(&can_stop::evaluate(&facts, 9)), ["unknownNode"]);
 
     facts.topics = vec![topic("t", &[(ALL, &[1, 2]), (&[1], &[1])])];
-    assert_eq!(kinds(&can_stop::judge(&facts, 1)), ["wouldGoOffline", "wouldFallBelowMinIsr"]);
-    assert_eq!(messages(&can_stop::judge(&facts, 2)), ["1 partition would fall below min.insync.replicas: t-0"]);
-    assert_eq!(can_stop::judge(&facts, 3).status(), Status::Ok);
+    assert_eq!(kinds(&can_stop::evaluate(&facts, 1)), ["wouldGoOffline", "wouldFallBelowMinIsr"]);
+    assert_eq!(messages(&can_stop::evaluate(&facts, 2)), ["1 partition would fall below min.insync.replicas: t-0"]);
+    assert_eq!(can_stop::evaluate(&facts, 3).status(), Status::Ok);
 
-    facts.topics[0].min_isr = Err(Gap::lasting("of a right"));
-    assert_eq!(can_stop::judge(&facts, 2).status(), Status::Unknown);
+    facts.topics[0].min_isr = Err(DataGap::permanent("of a right"));
+    assert_eq!(can_stop::evaluate(&facts, 2).status(), Status::Unknown);
 }
 
 #[test]
-fn only_what_no_waiting_removes_is_final() {
+fn only_permanent_problems_end_the_wait() {
     let mut facts = healthy();
     facts.topics = vec![topic("t", &[(ALL, &[1, 2]), (&[1], &[1]), (&[1, 3], &[1, 3])])];
-    assert_eq!([1, 2, 3, 9].map(|node| can_stop::judge(&facts, node).is_final()), [true, false, true, true]);
+    assert_eq!([1, 2, 3, 9].map(|node| can_stop::evaluate(&facts, node).is_final()), [true, false, true, true]);
     assert_eq!(
-        messages(&can_stop::judge(&facts, 1)),
+        messages(&can_stop::evaluate(&facts, 1)),
         [
             "1 partition with no replica to spare would go offline: t-1",
             "1 partition with no replica to spare would fall below min.insync.replicas: t-2",
             "1 partition would fall below min.insync.replicas: t-0",
         ]
     );
-    let two_voters = Facts { quorum: quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 0, 0)]), ..healthy() };
-    assert_eq!([2, 3].map(|node| can_stop::judge(&two_voters, node).is_final()), [true, false]);
+    let two_voters = Snapshot { quorum: quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 0, 0)]), ..healthy() };
+    assert_eq!([2, 3].map(|node| can_stop::evaluate(&two_voters, node).is_final()), [true, false]);
 }
 
 #[test]
-fn a_node_that_has_just_died_is_not_counted_on() {
+fn can_stop_does_not_count_a_node_that_just_died() {
     let mut facts = healthy();
     facts.brokers.insert(3, refusing());
-    assert_eq!(kinds(&can_stop::judge(&facts, 2)), ["wouldLoseMajority", "wouldFallBelowMinIsr"]);
-    assert_eq!(can_stop::judge(&facts, 3).status(), Status::Ok);
+    assert_eq!(kinds(&can_stop::evaluate(&facts, 2)), ["wouldLoseMajority", "wouldFallBelowMinIsr"]);
+    assert_eq!(can_stop::evaluate(&facts, 3).status(), Status::Ok);
 }
 
 #[test]
-fn a_broker_that_does_not_describe_its_disks_in_time_is_not_counted_on() {
+fn can_stop_does_not_count_a_broker_whose_log_dirs_time_out() {
     let mut facts = healthy();
-    facts.brokers.insert(3, with_disks(Err(Gap::passing("of a timeout"))));
-    assert_eq!([2, 3].map(|node| can_stop::judge(&facts, node).status()), [Status::Unknown, Status::Ok]);
-    facts.brokers.insert(3, with_disks(Err(Gap::lasting("of a right"))));
-    assert_eq!(can_stop::judge(&facts, 2).status(), Status::Ok);
+    facts.brokers.insert(3, with_disks(Err(DataGap::transient("of a timeout"))));
+    assert_eq!([2, 3].map(|node| can_stop::evaluate(&facts, node).status()), [Status::Unknown, Status::Ok]);
+    facts.brokers.insert(3, with_disks(Err(DataGap::permanent("of a right"))));
+    assert_eq!(can_stop::evaluate(&facts, 2).status(), Status::Ok);
 }
 
 #[test]
 fn a_controller_can_stop_if_a_majority_is_left_up_to_date() {
     for third in [voter(13, 100, 9_000, 9_000), voter(13, 5, 0, 9_000)] {
-        let facts = Facts { quorum: quorum(vec![voter(11, 100, 0, 0), voter(12, 100, 0, 0), third]), ..healthy() };
-        let statuses = [11, 12, 13, 1].map(|node| can_stop::judge(&facts, node).status());
+        let facts = Snapshot { quorum: quorum(vec![voter(11, 100, 0, 0), voter(12, 100, 0, 0), third]), ..healthy() };
+        let statuses = [11, 12, 13, 1].map(|node| can_stop::evaluate(&facts, node).status());
         assert_eq!(statuses, [Status::Problem, Status::Problem, Status::Ok, Status::Ok]);
     }
-    let leaderless = Facts { quorum: Quorum::Leaderless(String::new()), ..healthy() };
-    assert_eq!(kinds(&can_stop::judge(&leaderless, 1)), ["noQuorumLeader"]);
+    let leaderless = Snapshot { quorum: Quorum::Leaderless(String::new()), ..healthy() };
+    assert_eq!(kinds(&can_stop::evaluate(&leaderless, 1)), ["noQuorumLeader"]);
 }
 
 #[test]
-fn all_that_can_be_wrong_with_200_000_partitions_fits_on_one_screen() {
+fn worst_case_report_for_200_000_partitions_fits_one_screen() {
     let mut facts = healthy();
     let states: [(&[i32], &[i32]); 4] = [(ALL, &[]), (ALL, &[1]), (ALL, &[1, 2]), (ALL, &[])];
     facts.topics = vec![topic(&"long\n\u{1b}".repeat(40), &states.repeat(50_000)), topic("__transaction_state", &[(&[1], &[1])])];
@@ -278,7 +278,7 @@ fn all_that_can_be_wrong_with_200_000_partitions_fits_on_one_screen() {
     facts.brokers.insert(6, with_disks(Ok(vec![disk(100, 0), disk(100 * GIB, 5 * GIB), Disk { is_offline: true, ..disk(1, 1) }])));
     facts.quorum = quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 7_000, 7_000), voter(3, 40, 100, 6_000)]);
     facts.hanging = vec![TopicPartition::new("t", 0); 1000];
-    let report = judge::cluster(&facts);
+    let report = checks::cluster(&facts);
     assert_eq!(kinds(&report).len(), 14);
     for width in [Some(80), None] {
         let lines = screen::lines(&report, width, false);
@@ -291,7 +291,7 @@ fn all_that_can_be_wrong_with_200_000_partitions_fits_on_one_screen() {
 }
 
 #[test]
-fn a_leader_that_tells_only_offsets_is_behind_with_more_than_three_segments() {
+fn offset_only_uploads_are_late_above_three_pending_segments() {
     let upload = |partition, pending| Upload {
         partition: TopicPartition::new("t", partition),
         leader: 1,
@@ -300,8 +300,8 @@ fn a_leader_that_tells_only_offsets_is_behind_with_more_than_three_segments() {
         local: 1000,
         pending,
     };
-    let facts = Facts { uploads: vec![upload(0, 300), upload(1, 400)], ..healthy() };
-    assert_eq!(messages(&judge::cluster(&facts)), ["1 partition behind with uploads: t-1 (about 4.00 GiB)"]);
+    let facts = Snapshot { uploads: vec![upload(0, 300), upload(1, 400)], ..healthy() };
+    assert_eq!(messages(&checks::cluster(&facts)), ["1 partition behind with uploads: t-1 (about 4.00 GiB)"]);
 }
 
 /// Returns a volume of 10 GiB, and `extra` bytes, with these partitions of `t`, each of 1 GiB.
@@ -315,7 +315,7 @@ fn holding(extra: i64, partitions: std::ops::Range<i32>) -> Disk {
 fn skew_is_a_warning_that_never_becomes_a_problem() {
     let mut facts = healthy();
     facts.topics = vec![topic("t", &[(ALL, ALL); 6])];
-    let mut report = judge::cluster(&facts);
+    let mut report = checks::cluster(&facts);
     assert_eq!(messages(&report), ["3 brokers far from the mean of 2 leaders: 1 (6), 2 (0), 3 (0)"]);
     assert!(report.checks[7].findings[0].advice.contains("rebalance --leaders-only"));
     report.count_warnings_as_problems();
@@ -323,9 +323,9 @@ fn skew_is_a_warning_that_never_becomes_a_problem() {
 
     facts.topics = vec![topic("t", &[(&[1, 2], &[1, 2]), (&[2, 3], &[2, 3]), (&[3, 1], &[3, 1])])];
     facts.racks = [(1, "a"), (2, "a"), (3, "b")].map(|(id, rack)| (id, rack.to_owned())).into();
-    assert_eq!(messages(&judge::cluster(&facts)), ["1 partition unevenly spread over the racks: t-0"]);
+    assert_eq!(messages(&checks::cluster(&facts)), ["1 partition unevenly spread over the racks: t-0"]);
     facts.brokers.insert(3, Broker::Fenced);
-    assert_eq!(judge::cluster(&facts).checks[7].status(), Status::NotApplicable);
+    assert_eq!(checks::cluster(&facts).checks[7].status(), Status::NotApplicable);
 }
 
 #[test]
@@ -334,22 +334,22 @@ fn bytes_and_directories_are_skewed_only_if_a_move_would_help() {
     let on_first: (&[i32], &[i32]) = (&[1], &[1]);
     facts.topics = vec![topic("t", &[on_first])];
     facts.brokers.extend([1, 2, 3].map(|id| (id, with_disks(Ok(vec![holding(0, 0..i32::from(id == 1))])))));
-    assert_eq!(judge::cluster(&facts).status(), Status::Ok);
+    assert_eq!(checks::cluster(&facts).status(), Status::Ok);
     facts.topics = vec![topic("t", &[on_first; 6])];
     facts.brokers.insert(1, with_disks(Ok(vec![holding(0, 0..6)])));
-    assert_eq!(kinds(&judge::cluster(&facts)), ["leaderSkew", "byteSkew"]);
+    assert_eq!(kinds(&checks::cluster(&facts)), ["leaderSkew", "byteSkew"]);
 
     facts.brokers.retain(|id, _| *id == 1);
-    assert_eq!(judge::cluster(&facts).checks.len(), 7, "one directory has nothing to balance");
+    assert_eq!(checks::cluster(&facts).checks.len(), 7, "one directory has nothing to balance");
     facts.brokers.insert(1, with_disks(Ok(vec![holding(0, 0..6), holding(1, 0..0)])));
-    assert_eq!(messages(&judge::cluster(&facts)), ["1 broker with a directory that fills beside an emptier one: 1"]);
+    assert_eq!(messages(&checks::cluster(&facts)), ["1 broker with a directory that fills beside an emptier one: 1"]);
 }
 
 #[test]
-fn a_stop_counts_the_moves_of_its_node() {
+fn can_stop_reports_the_nodes_reassignments() {
     let mut facts = healthy();
     facts.topics = vec![topic("t", &[(ALL, &[1, 2]), (&[1, 2], &[1, 2])])];
     facts.adding = Ok(Adding::from([("t".to_owned(), BTreeMap::from([(0, vec![3])]))]));
-    let report = can_stop::judge(&facts, 3);
+    let report = can_stop::evaluate(&facts, 3);
     assert!(report.status() == Status::Ok && report.checks[1].summary.contains("it takes part in 1 move,"));
 }

@@ -9,20 +9,20 @@ use ottla_wire::protocol::messages::ListOffsetsRequest;
 use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use tokio::task::JoinSet;
 
-use super::facts::{Facts, Gap, Known, Upload};
-use super::request::{BATCH, accepted, ask, topic_configs};
+use super::facts::{Snapshot, DataGap, Fetched, Upload};
+use super::request::{BATCH, accepted, send_once, topic_configs};
 
 /// ListOffsets' timestamps for the local start, the highest remote offset, and the end.
-const PLACES: [i64; 3] = [-4, -5, -1];
+const TIMESTAMPS: [i64; 3] = [-4, -5, -1];
 
 /// Returns the upload state of tiered partitions, and why the list may be incomplete. `sizes` has
 /// the bytes on each broker's disks.
 pub(super) async fn find(
     source: &Connection,
     connections: &BTreeMap<i32, Connection>,
-    facts: &Facts,
+    facts: &Snapshot,
     sizes: &BTreeMap<i32, BTreeMap<TopicPartition, i64>>,
-) -> (Vec<Upload>, Option<Gap>) {
+) -> (Vec<Upload>, Option<DataGap>) {
     const KEYS: [&str; 3] = ["remote.storage.enable", "remote.log.copy.disable", "segment.bytes"];
     let names: Vec<&str> = facts.topics.iter().map(|topic| topic.name.as_str()).collect();
     let (mut by_leader, mut gap) = (BTreeMap::<i32, Vec<Upload>>::new(), None);
@@ -42,8 +42,8 @@ pub(super) async fn find(
     let (mut tasks, mut uploads) = (JoinSet::new(), Vec::new());
     for (leader, led) in by_leader {
         match connections.get(&leader) {
-            Some(connection) => _ = tasks.spawn(ask_leader(connection.clone(), led)),
-            None => gap = Some(Gap::passing("some partitions have no leader that answers")),
+            Some(connection) => _ = tasks.spawn(query_leader(connection.clone(), led)),
+            None => gap = Some(DataGap::transient("some partitions have no leader that answers")),
         }
     }
     for answer in tasks.join_all().await {
@@ -53,15 +53,15 @@ pub(super) async fn find(
     (uploads, gap)
 }
 
-async fn ask_leader(leader: Connection, mut uploads: Vec<Upload>) -> Known<Vec<Upload>> {
+async fn query_leader(leader: Connection, mut uploads: Vec<Upload>) -> Fetched<Vec<Upload>> {
     if !leader.version_of::<ListOffsetsRequest>().is_ok_and(|version| version >= 9) {
-        return Err(Gap::lasting("Kafka before 3.9 does not tell what it has uploaded"));
+        return Err(DataGap::permanent("Kafka before 3.9 does not tell what it has uploaded"));
     }
     for batch in uploads.chunks_mut(BATCH) {
         let mut offsets = BTreeMap::<TopicPartition, [i64; 3]>::new();
-        for (at, timestamp) in PLACES.into_iter().enumerate() {
+        for (at, timestamp) in TIMESTAMPS.into_iter().enumerate() {
             let request = request(batch, timestamp);
-            for topic in ask(&leader, &request).await?.topics {
+            for topic in send_once(&leader, &request).await?.topics {
                 for it in topic.partitions {
                     accepted(it.error_code, "Describe on some topics")?;
                     offsets.entry(TopicPartition::new(topic.name.as_str(), it.partition_index)).or_default()[at] = it.offset;

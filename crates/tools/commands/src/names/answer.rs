@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
 use super::cache::can_be_offered;
 use super::line::{End, Line, Shell};
@@ -32,7 +32,7 @@ impl Offer {
     }
 
     pub(super) fn described(self, help: &str) -> Offer {
-        Offer { help: inert::line(help.lines().next().unwrap_or_default()).into_owned(), ..self }
+        Offer { help: escape::line(help.lines().next().unwrap_or_default()).into_owned(), ..self }
     }
 }
 
@@ -43,13 +43,13 @@ pub(super) enum Offers {
     Names(Vec<Offer>),
 }
 
-pub(super) struct Answer<'a> {
+pub(super) struct Completion<'a> {
     /// The part of the current word that a candidate replaces, such as the last item of a list.
     pub(super) typed: &'a str,
     pub(super) offers: Offers,
 }
 
-impl Answer<'_> {
+impl Completion<'_> {
     pub(super) fn write(self, out: &mut dyn Write, shell: Shell, line: &Line, variables: &BTreeMap<String, String>) -> io::Result<()> {
         let typed = self.typed;
         let kept = line.last.strip_suffix(typed).unwrap_or_default();
@@ -92,9 +92,9 @@ impl Answer<'_> {
                     let escaped = |text: &str| if is_described { text.replace('\\', r"\\").replace(':', r"\:") } else { text.to_owned() };
                     writeln!(out, "{mark}{}{}{help}", escaped(text), if help.is_empty() { "" } else { ":" })?;
                 }
-                Shell::Fish => writeln!(out, "{}{text}\t{help}", inert::line(kept))?,
+                Shell::Fish => writeln!(out, "{}{text}\t{help}", escape::line(kept))?,
                 Shell::PowerShell => {
-                    let whole = format!("{}{text}", inert::line(kept));
+                    let whole = format!("{}{text}", escape::line(kept));
                     writeln!(out, "{}\t{text}\t{help}", whole.strip_prefix(before_word).unwrap_or(&whole))?;
                 }
             }

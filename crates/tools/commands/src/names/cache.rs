@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use ottla_cli::session::Session;
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 
 /// The timeout when recent names are cached.
-const BRIEFLY: Duration = Duration::from_millis(500);
+const CACHED_TIMEOUT: Duration = Duration::from_millis(500);
 /// The timeout without recent cached names. TLS and SASL take about ten round trips.
-pub(super) const PATIENTLY: Duration = Duration::from_secs(2);
+pub(super) const UNCACHED_TIMEOUT: Duration = Duration::from_secs(2);
 /// Names younger than this are not fetched again, so a double Tab sends only one request.
 const FRESH_MS: i64 = 10_000;
 const RECENT_MS: i64 = 300_000;
 /// A name of more bytes is not offered, because a shell would need seconds to quote it.
-const LONGEST: usize = 1000;
+const MAX_NAME_BYTES: usize = 1000;
 
 /// Returns whether a name is safe to print as a completion and insert into a command line.
 pub(super) fn can_be_offered(name: &str) -> bool {
-    !name.is_empty() && name.len() <= LONGEST && !name.contains(inert::is_obeyed)
+    !name.is_empty() && name.len() <= MAX_NAME_BYTES && !name.contains(escape::is_terminal_control)
 }
 
 /// Returns the result of `work`, or `None` after `limit`. The work has a thread of its own, because
@@ -39,8 +39,8 @@ pub(super) fn names(session: &Session, question: &str, ask: Box<dyn FnOnce() -> 
     let cache = Cache::of(session, question);
     let limit = match cache.as_ref().and_then(Cache::age_ms) {
         Some(0..FRESH_MS) => None,
-        Some(FRESH_MS..RECENT_MS) => Some(BRIEFLY),
-        _ => Some(PATIENTLY),
+        Some(FRESH_MS..RECENT_MS) => Some(CACHED_TIMEOUT),
+        _ => Some(UNCACHED_TIMEOUT),
     };
     let Some(mut names) = limit.and_then(|limit| within(limit, ask)) else {
         return cache.as_ref().and_then(Cache::load).unwrap_or_default();

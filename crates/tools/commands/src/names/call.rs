@@ -12,7 +12,7 @@ use ottla_cli::tool::Tool;
 
 use super::cluster::Address;
 use super::kinds::{self, Kind};
-use super::sentences;
+use super::short_operands;
 use crate::short::{self, Short};
 use crate::{OwnCommand, TOOLS, schemas};
 
@@ -95,7 +95,7 @@ impl Call {
                 Some((arg, is_required)) if is_required || !is_flag => (arg, Some(word.clone())),
                 _ if is_flag => {
                     has_only_operands = word == "--";
-                    let Some(meant) = args::meant(&command, word) else { continue };
+                    let Some(meant) = args::resolve_flag(&command, word) else { continue };
                     meant
                 }
                 // An empty word is most likely a variable that is not set.
@@ -130,7 +130,7 @@ impl Call {
     }
 
     fn of_short(mut self, short: &Short) -> Call {
-        let next_operand = sentences::read(short, &self.operands, &mut self.flags);
+        let next_operand = short_operands::read(short, &self.operands, &mut self.flags);
         Call { next_operand, has_local_broker: true, ..self }
     }
 

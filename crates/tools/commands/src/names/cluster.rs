@@ -17,7 +17,7 @@ use ottla_client::admin::{
 };
 use ottla_wire::internal::Collect;
 
-use super::cache::{self, PATIENTLY, within};
+use super::cache::{self, UNCACHED_TIMEOUT, within};
 use super::line::UNKNOWN;
 use crate::schemas;
 
@@ -83,7 +83,7 @@ impl Address {
             words.push(format!("--{name}={value}"));
         }
         let options = Options::parse(command, &words, false).ok()?;
-        let mut session = Session::unheard(self.variables);
+        let mut session = Session::for_test(self.variables);
         if self.has_local_broker {
             session.default_to_local_broker();
         }
@@ -107,12 +107,12 @@ impl Address {
 pub(super) fn names(session: &Session, address: Address, names: Names, owner: &str) -> Option<Vec<String>> {
     // Clusters behind different forwarded ports may have the same address.
     let mappings: String = address.flags.iter().filter(|(name, _)| *name == "connect-to").map(|(_, value)| value.as_str()).collect();
-    let config = within(PATIENTLY, Box::new(move || address.config()))?;
+    let config = within(UNCACHED_TIMEOUT, Box::new(move || address.config()))?;
     let question = format!("{}{mappings}{} {names:?} {owner}", connect::describe_servers(&config), config.profile().unwrap_or_default());
     let owner = owner.to_owned();
     let ask = move || {
         let runtime = runtime().ok()?;
-        let found = runtime.block_on(async { ask(&Admin::connect(&config).await.ok()?, names, owner).await });
+        let found = runtime.block_on(async { fetch_names(&Admin::connect(&config).await.ok()?, names, owner).await });
         runtime.shutdown_background();
         found
     };
@@ -128,7 +128,7 @@ pub(super) fn of_registry(session: &Session, address: Address, has_local_registr
             false => schema_registry::find(&mut session, &options, &BTreeMap::new()).ok()?,
         }
     };
-    let Some(registry) = within(PATIENTLY, Box::new(find)) else { return Vec::new() };
+    let Some(registry) = within(UNCACHED_TIMEOUT, Box::new(find)) else { return Vec::new() };
     let question = format!("{} {subject:?}", registry.url());
     let subject = subject.map(str::to_owned);
     let ask = move || {
@@ -142,7 +142,7 @@ pub(super) fn of_registry(session: &Session, address: Address, has_local_registr
     cache::names(session, &question, Box::new(ask))
 }
 
-async fn ask(admin: &Admin, names: Names, owner: String) -> Option<Vec<String>> {
+async fn fetch_names(admin: &Admin, names: Names, owner: String) -> Option<Vec<String>> {
     let found: Vec<String> = match names {
         Names::Topics | Names::TopicIds => {
             let topics = admin.list_topics().await.ok()?.into_iter();

@@ -12,9 +12,9 @@ pub(super) const UNKNOWN: char = '\0';
 /// The prefix under which the scripts export the line's variables, which may be shell-local.
 const EXPORTED: &str = "OTTLA_COMPLETE_VARIABLE_";
 /// The scripts put this between the items of a variable that is a list.
-const BETWEEN_ITEMS: char = '\x1f';
+const ITEM_SEPARATOR: char = '\x1f';
 /// The maximum bytes that variable expansion may add to a line. Further variables are unknown.
-const MOST_EXPANDED: usize = 1 << 20;
+const MAX_EXPANDED: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[expect(clippy::enum_variant_names, reason = "PowerShell is its name")]
@@ -191,10 +191,10 @@ impl<'a> Reader<'a> {
     /// so that the flag before it does not take the next flag as its value.
     fn insert(&mut self, value: &str, splits_at_blanks: bool) {
         self.expanded = self.expanded.saturating_add(value.len());
-        if self.expanded > MOST_EXPANDED {
+        if self.expanded > MAX_EXPANDED {
             return self.push(UNKNOWN);
         }
-        let parts = value.split(|letter: char| letter == BETWEEN_ITEMS || (splits_at_blanks && letter.is_ascii_whitespace()));
+        let parts = value.split(|letter: char| letter == ITEM_SEPARATOR || (splits_at_blanks && letter.is_ascii_whitespace()));
         self.word.get_or_insert_default();
         for (at, part) in parts.filter(|part| !part.is_empty()).enumerate() {
             if at > 0 {

@@ -12,12 +12,12 @@ mod answer;
 mod cache;
 mod call;
 mod cluster;
-mod earlier;
+mod legacy;
 mod kinds;
 mod line;
 mod offers;
 mod properties;
-mod sentences;
+mod short_operands;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -30,7 +30,7 @@ use ottla_cli::session::Session;
 
 use crate::short::SHORT_COMMANDS;
 use crate::{OwnCommand, TOOLS};
-use answer::{Answer, Offer, Offers};
+use answer::{Completion, Offer, Offers};
 use call::Call;
 use kinds::Kind;
 use line::{End, Line, Shell, UNKNOWN};
@@ -42,7 +42,7 @@ pub(super) fn run(session: &mut Session, args: &[OsString], own: &[OwnCommand]) 
         (_, Some((_, shell)), Some(text)) => {
             let variables = session.variables().clone();
             let line = Line::parse(text, shell, &variables);
-            let nothing = Answer { typed: &line.last, offers: Offers::Names(Vec::new()) };
+            let nothing = Completion { typed: &line.last, offers: Offers::Names(Vec::new()) };
             let mut answer = answer(session, own, &line).unwrap_or(nothing);
             // PowerShell finds no paths after `--flag=`.
             if shell == Shell::PowerShell && answer.typed != line.last && !matches!(answer.offers, Offers::Names(_)) {
@@ -52,7 +52,7 @@ pub(super) fn run(session: &mut Session, args: &[OsString], own: &[OwnCommand]) 
             Ok(Exit::SUCCESS)
         }
         (["kinds"], ..) => print_kinds(session, own),
-        ([kind, line], ..) => earlier::run(session, own, kind, line),
+        ([kind, line], ..) => legacy::run(session, own, kind, line),
         _ => Err(Usage::new("'complete' is internal to shell completion; see 'ottla completion --help' to set it up").into()),
     }
 }
@@ -63,10 +63,10 @@ pub(super) fn words_in_each_shell(text: &str, variables: &BTreeMap<String, Strin
     Shell::ALL.iter().map(|(_, shell)| words(Line::parse(text, *shell, variables))).collect()
 }
 
-fn answer<'a>(session: &Session, own: &[OwnCommand], line: &'a Line) -> Option<Answer<'a>> {
+fn answer<'a>(session: &Session, own: &[OwnCommand], line: &'a Line) -> Option<Completion<'a>> {
     let typed = line.last.as_str();
     match line.end {
-        End::Redirection => return Some(Answer { typed, offers: Offers::Files }),
+        End::Redirection => return Some(Completion { typed, offers: Offers::Files }),
         End::Variable => return None,
         _ if typed.contains(UNKNOWN) => return None,
         End::Text | End::Escape => {}
@@ -77,7 +77,7 @@ fn answer<'a>(session: &Session, own: &[OwnCommand], line: &'a Line) -> Option<A
     let (program, words) = line.words[settings.len()..].split_first()?;
     let mut variables = session.variables().clone();
     variables.extend(settings.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
-    let session = &Session::unheard(variables);
+    let session = &Session::for_test(variables);
     let call = match (crate::by_program_name(&program.into()), words) {
         (Some(tool), _) => Call::of_tool(session, tool, words),
         (None, []) if typed.starts_with('-') => return names(typed, ["--help", "--version"].map(Offer::of).into()),
@@ -91,19 +91,19 @@ fn answer<'a>(session: &Session, own: &[OwnCommand], line: &'a Line) -> Option<A
     at_cursor(session, call, typed)
 }
 
-fn names(typed: &str, offers: Vec<Offer>) -> Option<Answer<'_>> {
-    Some(Answer { typed, offers: Offers::Names(offers) })
+fn names(typed: &str, offers: Vec<Offer>) -> Option<Completion<'_>> {
+    Some(Completion { typed, offers: Offers::Names(offers) })
 }
 
 fn verbs(call: &Call) -> Vec<Offer> {
     call.verbs.iter().map(|short| Offer::of(short.verbs[0]).described(short.about)).collect()
 }
 
-fn at_cursor<'a>(session: &Session, mut call: Call, mut typed: &'a str) -> Option<Answer<'a>> {
+fn at_cursor<'a>(session: &Session, mut call: Call, mut typed: &'a str) -> Option<Completion<'a>> {
     let is_flag = typed.starts_with('-') && !call.has_only_operands;
     if is_flag && !call.pending.as_ref().is_some_and(|(_, is_required)| *is_required) {
         let Some((flag, value)) = typed.split_once('=') else { return names(typed, flags(&call.command)) };
-        call.pending = Some((args::meant(&call.command, flag)?.0.clone(), true));
+        call.pending = Some((args::resolve_flag(&call.command, flag)?.0.clone(), true));
         typed = value;
     }
     // A number after `--watch` cannot be completed, but an operand may follow in its place.
@@ -138,7 +138,7 @@ fn print_kinds(session: &mut Session, own: &[OwnCommand]) -> anyhow::Result<Exit
     let tools = TOOLS.iter().map(|tool| (tool.name.to_owned(), tool.noun().to_owned(), (tool.command)()));
     let own = own.iter().map(|own| (own.command)()).map(|it| (format!("ottla {}", it.get_name()), it.get_name().to_owned(), it));
     let shorts = SHORT_COMMANDS.iter().map(|short| (format!("ottla {}", short.name()), short.tool.noun().to_owned(), short.command()));
-    // The compiler checks that `sentences` knows the operands of the short commands.
+    // The compiler checks that `short_operands` knows the operands of the short commands.
     let commands = tools.chain(own).map(|command| (command, true)).chain(shorts.map(|command| (command, false)));
     for ((typed, program, command), has_own_operands) in commands {
         for arg in command.get_arguments().filter(|arg| arg.get_action().takes_values() && (has_own_operands || !arg.is_positional())) {

@@ -11,7 +11,7 @@ use ottla_log::metadata::features::MetadataVersion;
 use ottla_record_tools::console_consumer::{deserializer, formatter};
 use ottla_wire::internal::{Collect, SharedSort};
 
-use super::answer::{Answer, Offer, Offers};
+use super::answer::{Completion, Offer, Offers};
 use super::call::Call;
 use super::cluster::{self, Names};
 use super::kinds::{self, Kind, Pairs};
@@ -19,13 +19,13 @@ use super::properties;
 use crate::{schemas, short};
 
 /// Completes the last item of a comma-separated list.
-pub(super) fn in_list<'a>(session: &Session, call: &Call, kind: Kind, arg: Option<&Arg>, value: &'a str) -> Option<Answer<'a>> {
+pub(super) fn in_list<'a>(session: &Session, call: &Call, kind: Kind, arg: Option<&Arg>, value: &'a str) -> Option<Completion<'a>> {
     // A value in brackets has commas of its own, as in `cleanup.policy=[compact,delete]`.
     let end = value.rfind("=[").filter(|at| !value[*at..].contains(']')).unwrap_or(value.len());
     let (earlier, item) = value.split_at(value[..end].rfind(',').map_or(0, |comma| comma + 1));
     let mut answer = match kind {
         // A shell would treat the whole list as one path.
-        Kind::Files if !earlier.is_empty() => Answer { typed: item, offers: Offers::Names(paths(item, &[""])) },
+        Kind::Files if !earlier.is_empty() => Completion { typed: item, offers: Offers::Names(paths(item, &[""])) },
         _ => of_kind(session, call, kind, arg, item)?,
     };
     if let Offers::Names(offers) = &mut answer.offers
@@ -38,19 +38,19 @@ pub(super) fn in_list<'a>(session: &Session, call: &Call, kind: Kind, arg: Optio
 }
 
 /// Completes the prefix `typed`. Returns `None` if that needs a cluster and the line selects none.
-pub(super) fn of_kind<'a>(session: &Session, call: &Call, kind: Kind, arg: Option<&Arg>, mut typed: &'a str) -> Option<Answer<'a>> {
+pub(super) fn of_kind<'a>(session: &Session, call: &Call, kind: Kind, arg: Option<&Arg>, mut typed: &'a str) -> Option<Completion<'a>> {
     let of_cluster = |names: Names, owner: &str| cluster::names(session, call.address(), names, owner);
     let of_registry = |subject: Option<&str>| cluster::of_registry(session, call.address(), call.program == "schemas", subject);
     let versions = |flag: &str| call.subject(flag).map(|subject| of_registry(Some(&subject))).unwrap_or_default();
-    let answer = |typed: &'a str, offers: Vec<Offer>| Some(Answer { typed, offers: Offers::Names(offers) });
+    let answer = |typed: &'a str, offers: Vec<Offer>| Some(Completion { typed, offers: Offers::Names(offers) });
     let names: Vec<String> = match kind {
         Kind::Free => Vec::new(),
-        Kind::Files => return Some(Answer { typed, offers: Offers::Files }),
-        Kind::VersionsOrFiles if typed.contains('/') => return Some(Answer { typed, offers: Offers::Files }),
+        Kind::Files => return Some(Completion { typed, offers: Offers::Files }),
+        Kind::VersionsOrFiles if typed.contains('/') => return Some(Completion { typed, offers: Offers::Files }),
         Kind::VersionsOrFiles => {
             return answer(typed, versions("subject").into_iter().map(Offer::of).chain(paths(typed, SCHEMA_FILES)).collect());
         }
-        Kind::Folders => return Some(Answer { typed, offers: Offers::Folders }),
+        Kind::Folders => return Some(Completion { typed, offers: Offers::Folders }),
         Kind::Choices => {
             let choices = arg?.get_possible_values();
             choices.iter().filter(|value| !value.is_hide_set()).map(|value| value.get_name().to_owned()).collect()
@@ -111,7 +111,7 @@ pub(super) fn of_kind<'a>(session: &Session, call: &Call, kind: Kind, arg: Optio
         Kind::Formatters => properties::listed(&formatter::names()),
         Kind::Deserializers if typed.starts_with(char::is_uppercase) => properties::listed(&deserializer::names()),
         Kind::Deserializers => properties::listed(&deserializer::names().replace("Deserializer", "").to_lowercase()),
-        Kind::OffsetSpecs => owned(get_offsets::WORDS.iter().map(|(word, ..)| *word)),
+        Kind::OffsetSpecs => owned(get_offsets::TIME_KEYWORDS.iter().map(|(word, ..)| *word)),
         Kind::SchemaActions => owned(schemas::ACTIONS.iter().map(|action| action.name)),
         Kind::ConnectActions => {
             // The executable defines this command, and its usage has a line for each action.

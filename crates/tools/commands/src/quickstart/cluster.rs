@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Context;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 
 use super::{Broker, Step, perform, show, start, tool, typed, wrapped};
 
@@ -48,7 +48,7 @@ const COUNT: Step = Step {
     input: "",
 };
 
-const GO_ON: &str = "\
+const NEXT_STEPS: &str = "\
 That was the tour. The nodes have stopped and their data is deleted. Next steps:
   ottla serve --nodes 3        run such a cluster on localhost:9092 to 9094
   export KAFKA_BOOTSTRAP_SERVERS=localhost:9092,localhost:9093,localhost:9094
@@ -77,12 +77,12 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
     let properties = dir.join("node-2/server.properties");
     explain(session, "Start node 2 again:", &format!("$ ottla serve --config {} &", shell_word(&properties.to_string_lossy())))?;
     let node = Broker::start(&["--config", &properties.display().to_string()])?;
-    wait_until_whole(&cluster.address)?;
+    wait_for_full_isr(&cluster.address)?;
     explain(session, "It has copied what it missed and is in sync again:", &typed(&DESCRIBE))?;
     perform(&DESCRIBE, &cluster.address)?;
     node.stop()?;
     cluster.stop()?;
-    writeln!(session.out, "\n{GO_ON}")?;
+    writeln!(session.out, "\n{NEXT_STEPS}")?;
     Ok(Exit::SUCCESS)
 }
 
@@ -99,7 +99,7 @@ fn kill(id_file: &Path) -> anyhow::Result<()> {
 }
 
 /// Waits until no partition is under-replicated.
-fn wait_until_whole(servers: &str) -> anyhow::Result<()> {
+fn wait_for_full_isr(servers: &str) -> anyhow::Result<()> {
     loop {
         let output = tool(&["topics", "describe", "--under-replicated-partitions"], servers)?.output()?;
         if output.status.success() && output.stdout.is_empty() {

@@ -22,7 +22,7 @@ use clap::{Arg, Command};
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Tone, paint};
 use ottla_cli::session::Session;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 
 /// A command of the tour.
 struct Step {
@@ -92,7 +92,7 @@ const CONSOLE: &str = "The web console shows the same topics, records and group.
 const ENDED: &str = "That was the tour. The broker has stopped and its data is deleted. Next steps:";
 const INSTALL: &str = "  cargo build && export PATH=\"$PWD/target/debug:$PATH\"
                             put ottla and Kafka's tools on your PATH";
-const GO_ON: &str = "  ottla serve --with all    run a broker on localhost:9092, where the commands
+const NEXT_STEPS: &str = "  ottla serve --with all    run a broker on localhost:9092, where the commands
                             above find it, with the web console, the Schema
                             Registry, Connect and SQL
   ottla --help              see the everyday commands";
@@ -117,7 +117,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     if ottla_cli::help::operands(session, command(), words)?.is_none() {
         return Ok(Exit::SUCCESS);
     }
-    let shows_console = has_user(session);
+    let shows_console = is_interactive(session);
     let mut broker = Broker::start(if shows_console { &["--with", "ui"] } else { &[] })?;
     writeln!(session.out, "A temporary broker is ready on {}.", broker.address)?;
     for step in STEPS {
@@ -136,13 +136,13 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     if session.variable("CARGO_MANIFEST_DIR").is_some() {
         writeln!(session.out, "{INSTALL}")?;
     }
-    writeln!(session.out, "{GO_ON}")?;
+    writeln!(session.out, "{NEXT_STEPS}")?;
     Ok(Exit::SUCCESS)
 }
 
 /// Returns whether somebody reads the output and can press a key. A job in the background would be
 /// stopped when it reads from its terminal.
-fn has_user(session: &Session) -> bool {
+fn is_interactive(session: &Session) -> bool {
     let is_in_background = || rustix::termios::tcgetpgrp(std::io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
     session.terminals.stdin && session.terminals.stdout && !is_in_background()
 }
@@ -234,7 +234,7 @@ fn perform(step: &Step, servers: &str) -> anyhow::Result<()> {
 struct Broker {
     process: Child,
     /// Its standard output, which has a line for the broker and then one for each service.
-    said: BufReader<ChildStdout>,
+    output_lines: BufReader<ChildStdout>,
     address: String,
     data: PathBuf,
 }
@@ -258,9 +258,9 @@ impl Broker {
             .spawn()
             .context("cannot start ottla serve")?;
         let stdout = process.stdout.take().context("the broker's output is piped")?;
-        let mut broker = Broker { process, said: BufReader::new(stdout), address: String::new(), data: PathBuf::new() };
+        let mut broker = Broker { process, output_lines: BufReader::new(stdout), address: String::new(), data: PathBuf::new() };
         let mut line = String::new();
-        broker.said.read_line(&mut line)?;
+        broker.output_lines.read_line(&mut line)?;
         // The line is `ottla ready on HOST:PORT (…, data in DIR)`.
         broker.address = line.strip_prefix("ottla ready on ").and_then(|rest| rest.split(' ').next()).unwrap_or_default().to_owned();
         broker.data = line.trim_end().trim_end_matches(')').rsplit(" data in ").next().unwrap_or_default().into();
@@ -273,7 +273,7 @@ impl Broker {
     /// Returns the link to the console of `--with ui`.
     fn console(&mut self) -> anyhow::Result<String> {
         let mut line = String::new();
-        self.said.read_line(&mut line)?;
+        self.output_lines.read_line(&mut line)?;
         Ok(line.strip_prefix("ui ready on ").context("the console did not start")?.trim_end().to_owned())
     }
 
@@ -301,14 +301,14 @@ mod tests {
     #[test]
     fn what_is_shown_fits_the_smallest_terminal() {
         let shown =
-            STEPS.iter().flat_map(|step| [wrapped(step.about), typed(step)]).chain([CONSOLE, ENDED, INSTALL, GO_ON].map(str::to_owned));
+            STEPS.iter().flat_map(|step| [wrapped(step.about), typed(step)]).chain([CONSOLE, ENDED, INSTALL, NEXT_STEPS].map(str::to_owned));
         for line in shown.flat_map(|text| text.lines().map(str::to_owned).collect::<Vec<_>>()) {
             assert!(line.len() <= COLUMNS, "{line}");
         }
     }
 
     #[test]
-    fn a_command_is_shown_as_a_shell_takes_it() {
+    fn shown_commands_are_valid_shell_input() {
         let expected = "$ ottla produce flights --format '%k:%s' <<END\nAA:AA301 LGA-ORD, 2 min early\nUA:UA1187 EWR-LAS, 1 min early\nEND";
         assert_eq!(typed(&STEPS[3]), expected);
         assert!(STEPS.iter().flat_map(|step| step.words).all(|word| !word.contains('\'')), "`quoted` cannot quote a quote");

@@ -10,11 +10,11 @@ use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::Store;
-use ottla_tiered_storage::backup::install::{self, Claim, Found};
+use ottla_tiered_storage::backup::install::{self, RestoreLock, RestoreState};
 use ottla_tiered_storage::backup::plan::{Plan, Request};
 use ottla_tiered_storage::backup::unknown::AddedTopic;
 use ottla_wire::common::clock::SystemClock;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 
@@ -22,7 +22,7 @@ use super::nodes::Target;
 use super::report::Report;
 
 const OLD_AFTER_MS: i64 = 24 * 3_600_000;
-const OF_EARLIER_RELEASE: &str = "this restore was started by an older release, which did not save the retention settings; start the brokers with the original \
+const OLD_RELEASE_NOTICE: &str = "this restore was started by an older release, which did not save the retention settings; start the brokers with the original \
      settings, or with log.retention.ms=-1";
 
 pub(super) async fn run(session: &mut Session, options: &Options, store: &Store, target: &Target) -> anyhow::Result<Exit> {
@@ -31,7 +31,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
     let found = match install::inspect(&dirs) {
         Err(error) if is_dry => {
             session.warn(error);
-            Found::Nothing
+            RestoreState::Nothing
         }
         found => found?,
     };
@@ -62,7 +62,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         checked => checked?,
     }
     if plan.retention.is_none() {
-        session.warn(OF_EARLIER_RELEASE);
+        session.warn(OLD_RELEASE_NOTICE);
     }
     if is_new && !request.keeps_expired && request.now_ms.saturating_sub(plan.metadata.time_ms) > OLD_AFTER_MS {
         session.warn("the backup is more than a day old, and the cluster will delete what has expired since; --keep-expired prevents that");
@@ -76,11 +76,11 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
     if is_new && !is_copy && !session.confirm(&question(&plan), true)? {
         return Ok(Exit::FAILURE);
     }
-    if found == Found::Whole(plan.cluster_id.clone()) && !is_new {
+    if found == RestoreState::Whole(plan.cluster_id.clone()) && !is_new {
         install::remove_marks(&dirs)?;
     } else {
         // Detect an unwritable directory before taking ownership of the bucket.
-        let claim = Claim::new(&dirs, &plan.cluster_id)?;
+        let claim = RestoreLock::new(&dirs, &plan.cluster_id)?;
         if is_new && !is_copy {
             plan = plan.save(store).await?;
             check(store, &plan, &request, target).await?;
@@ -105,17 +105,17 @@ fn added_topic(text: &str) -> Result<AddedTopic, Usage> {
     Ok(AddedTopic { id, name })
 }
 
-fn cluster_id(options: &Options, target: &Target, found: &Found) -> Result<Uuid, Usage> {
-    const HOW: &str = "generate one with 'ottla storage random-uuid', and use it on every node";
+fn cluster_id(options: &Options, target: &Target, found: &RestoreState) -> Result<Uuid, Usage> {
+    const HINT: &str = "generate one with 'ottla storage random-uuid', and use it on every node";
     let new = Uuid::random(&mut Random::from_entropy());
     match (options.value("cluster-id")?, found) {
-        (Some(text), _) => text.parse().map_err(|_| Usage(format!("--cluster-id {text} is not an id; {HOW}"))),
+        (Some(text), _) => text.parse().map_err(|_| Usage(format!("--cluster-id {text} is not an id; {HINT}"))),
         (None, _) if target.is_part && !options.has("dry-run") => {
-            Err(Usage(format!("the restored cluster needs a new --cluster-id; {HOW}")))
+            Err(Usage(format!("the restored cluster needs a new --cluster-id; {HINT}")))
         }
         // A copy must not reuse the cluster id of a restore that owns the bucket.
         (None, _) if options.has("of-cluster") || options.has("read-only") => Ok(new),
-        (None, Found::Unfinished(id) | Found::Whole(id)) => Ok(id.parse().unwrap_or(new)),
+        (None, RestoreState::Unfinished(id) | RestoreState::Whole(id)) => Ok(id.parse().unwrap_or(new)),
         (None, _) => Ok(new),
     }
 }

@@ -18,10 +18,10 @@ use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::{Session, runtime};
 use ottla_record_tools::remote_options::Remote;
 use ottla_tiered_storage::backup::Store;
-use ottla_tiered_storage::backup::partition::Reading;
+use ottla_tiered_storage::backup::partition::ScanDepth;
 
 /// The options that only the restore of a whole cluster has.
-const OF_CLUSTER: [&str; 11] = [
+const CLUSTER_FLAGS: [&str; 11] = [
     "data",
     "nodes",
     "read-only",
@@ -85,7 +85,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     }
     session.warn_of_secrets(&options);
     options.require("from")?;
-    options.conflict("topic", &OF_CLUSTER)?;
+    options.conflict("topic", &CLUSTER_FLAGS)?;
     options.conflict("read-only", &["cluster-id"])?;
     ["nodes", "read-only"].iter().try_for_each(|name| options.only_with(name, &["data"]))?;
     ["topic-id", "bootstrap-server", "command-config", "connect-to", "profile"]
@@ -110,6 +110,6 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 
 /// Chooses how much to read: everything in a dry run, while a restore must not take longer for a
 /// larger tiered topic.
-fn reading(options: &Options) -> Reading {
-    if options.has("dry-run") { Reading::All } else { Reading::Least }
+fn reading(options: &Options) -> ScanDepth {
+    if options.has("dry-run") { ScanDepth::All } else { ScanDepth::Least }
 }

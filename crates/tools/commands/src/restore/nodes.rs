@@ -14,7 +14,7 @@ use ottla_wire::common::uuid::Uuid;
 
 /// The same limit as in `ottla serve --nodes`.
 const MAX_NODES: i32 = 9;
-const OF_QUORUM: [&str; 3] = ["standalone", "initial-controllers", "no-initial-controllers"];
+const QUORUM_FLAGS: [&str; 3] = ["standalone", "initial-controllers", "no-initial-controllers"];
 /// The settings after `rsm.config.` that name a store: ottla's, Aiven's and `LocalTieredStorage`'s.
 const STORE_SETTINGS: [&str; 3] = ["storage.url", "storage.backend.class", "dir"];
 
@@ -31,7 +31,7 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn read(options: &Options, properties: BTreeMap<String, String>) -> anyhow::Result<Target> {
-        OF_QUORUM.iter().enumerate().try_for_each(|(at, name)| options.conflict(name, &OF_QUORUM[at + 1..]))?;
+        QUORUM_FLAGS.iter().enumerate().try_for_each(|(at, name)| options.conflict(name, &QUORUM_FLAGS[at + 1..]))?;
         let brokers = options.value("brokers")?.map(broker_ids).transpose()?;
         let (data, count) = (options.value("data")?, options.parsed::<i32>("nodes")?);
         let property = |names: [&str; 2]| names.iter().find_map(|name| properties.get(*name)).map(|value| value.trim());
@@ -45,7 +45,7 @@ impl Target {
                 false => Err(Usage::new("specify what to restore: --data DIR, --config FILE with log.dirs, or --topic TOPIC").into()),
             };
         };
-        if let Some(name) = OF_QUORUM.iter().chain(&["brokers"]).find(|name| options.has(name)) {
+        if let Some(name) = QUORUM_FLAGS.iter().chain(&["brokers"]).find(|name| options.has(name)) {
             return Err(Usage(format!("--{name} needs a --config with process.roles, and no --data")).into());
         }
         let nodes = match count {
@@ -77,7 +77,7 @@ fn broker_ids(text: &str) -> Result<BTreeSet<i32>, Usage> {
 }
 
 fn configured(options: &Options, config: NodeConfig) -> Result<Node, Failure> {
-    let is_undecided = options.has("dry-run") && !OF_QUORUM.iter().any(|name| options.has(name));
+    let is_undecided = options.has("dry-run") && !QUORUM_FLAGS.iter().any(|name| options.has(name));
     let voters = if is_undecided { None } else { voters(options, &config, &mut Random::from_entropy())? };
     let quorum = match voters {
         _ if !config.is_controller => Quorum::Observer,

@@ -13,13 +13,13 @@ use ottla_tiered_storage::backup::partition::RestoredPartition;
 use ottla_tiered_storage::backup::plan::Plan;
 use ottla_tiered_storage::backup::sources::{Connector, SourceOffset};
 use ottla_tiered_storage::backup::topic::TopicPlan;
-use ottla_tiered_storage::backup::torn::Torn;
+use ottla_tiered_storage::backup::torn::PartialTxn;
 use ottla_tiered_storage::backup::unknown::UnknownTopic;
 use ottla_wire::common::topic_name;
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
-const OF_UNKNOWN_TOPICS: &str = "the unknown topics are left out, and stay in the bucket; they were created or tiered after the last backup \
+const UNKNOWN_TOPICS_NOTICE: &str = "the unknown topics are left out, and stay in the bucket; they were created or tiered after the last backup \
                                  of the metadata, or deleted long before. To bring one back, restore with --add-topic ID[=NAME]";
 
 pub(super) struct Report<'a> {
@@ -32,7 +32,7 @@ pub(super) struct Report<'a> {
     /// Without the coordinators' topics.
     partitions: Vec<&'a RestoredPartition>,
     groups: Vec<(String, Vec<String>)>,
-    torn: &'a [Torn],
+    torn: &'a [PartialTxn],
     secrets: &'a [String],
     unknown_topics: &'a [UnknownTopic],
     connectors: &'a [Connector],
@@ -47,7 +47,7 @@ impl<'a> Report<'a> {
         if !behind.is_empty() {
             warnings.push(format!("the backup lacks the last changes of the groups in {}", behind.join(", ")));
         }
-        warnings.extend((!plan.unknown_topics.is_empty()).then(|| OF_UNKNOWN_TOPICS.to_owned()));
+        warnings.extend((!plan.unknown_topics.is_empty()).then(|| UNKNOWN_TOPICS_NOTICE.to_owned()));
         warnings.extend(plan.connectors.iter().flat_map(connector_warnings));
         Report {
             is_dry,
@@ -239,7 +239,7 @@ fn connector_warnings(connector: &Connector) -> Vec<String> {
     has(false).then_some(set_back).into_iter().chain(has(true).then_some(held)).collect()
 }
 
-fn torn_line(torn: &Torn) -> String {
+fn torn_line(torn: &PartialTxn) -> String {
     let cut = torn.cut.iter().map(|(name, offset)| format!("{name} ends inside the committed one from offset {offset}"));
     let undecided =
         torn.undecided.iter().map(|(name, offset)| format!("{name} aborts the one from offset {offset}, whose outcome is unknown"));

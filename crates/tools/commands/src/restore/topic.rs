@@ -24,7 +24,7 @@ use super::report::Report;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long to wait for the new topic's metadata to reach the brokers.
-const METADATA_PATIENCE: Duration = Duration::from_secs(30);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, store: &Store, name: &str) -> anyhow::Result<Exit> {
     if admin.list_topics().await?.iter().any(|topic| topic.name == name) {
@@ -65,7 +65,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     create(admin, &new, false).await?;
     let ids: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
     // After a timeout, the offset commits fail and report it.
-    let _ = tokio::time::timeout(METADATA_PATIENCE, until_known(admin, &ids, name)).await;
+    let _ = tokio::time::timeout(METADATA_TIMEOUT, until_known(admin, &ids, name)).await;
     let failures = commit_offsets(admin, &plan).await;
     let exit = if failures.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
     report.warnings.extend(failures);

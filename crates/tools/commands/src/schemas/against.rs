@@ -7,8 +7,8 @@ use ottla_cli::session::Session;
 use ottla_schema::compatibility::Policy;
 use ottla_serdes::internal::{SchemaFile, SharedFile, Side};
 
-use super::assessment::{Assessment, Verdict};
-use super::breaks::{self, Named};
+use super::assessment::{Assessment, CheckResult};
+use super::breaks::{self, NamedSchema};
 use super::file::{self, InvalidFile};
 use super::warnings::Warnings;
 use super::{check, options};
@@ -28,18 +28,18 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
     let new_side = load(options, "include", path, &new_file, others)?;
     file::check_as_new(&new_side.schema, path)?;
 
-    let new = Named { name: path, schema: &*new_side.schema.parsed };
+    let new = NamedSchema { name: path, schema: &*new_side.schema.parsed };
     let (mut found, mut warnings) = (Vec::new(), Warnings::of(new));
     for (age, (&name, old_file)) in names.iter().zip(&old_files).rev().enumerate() {
         let old_side = load(options, old_flag, name, old_file, if others.is_empty() { &all[..names.len()] } else { others })?;
-        if let Some(gap) = check_apart(new_side.shared_with(&old_side), path, name)? {
+        if let Some(gap) = check_shared_imports(new_side.shared_with(&old_side), path, name)? {
             if options.has("strict") {
                 warnings.add_gap(format!("{gap}; give {name} its own imports with --against-include"));
             } else if !session.quiet() {
                 session.warn(format_args!("{gap}"));
             }
         }
-        let old = Named { name, schema: &*old_side.schema.parsed };
+        let old = NamedSchema { name, schema: &*old_side.schema.parsed };
         found.extend(breaks::between(old, new, level, Policy::Strict)?);
         warnings.compare(old, new, level, Policy::Strict);
         if age == 0 {
@@ -49,7 +49,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
     let assessment = if found.is_empty() {
         Assessment { warnings, ..Assessment::new(level) }
     } else {
-        Assessment { verdict: Verdict::Incompatible, breaks: found, ..Assessment::new(level) }
+        Assessment { verdict: CheckResult::Incompatible, breaks: found, ..Assessment::new(level) }
     };
     check::conclude(session, options, new, None, &listed(names, "and"), &assessment)
 }
@@ -60,7 +60,7 @@ fn load(options: &Options, flag: &str, path: &str, file: &SchemaFile, others: &[
 }
 
 /// Returns a warning if both versions import the same file, whose changes cannot be detected.
-fn check_apart(shared: Vec<SharedFile>, new: &str, old: &str) -> Result<Option<String>, Usage> {
+fn check_shared_imports(shared: Vec<SharedFile>, new: &str, old: &str) -> Result<Option<String>, Usage> {
     for SharedFile { path, twin } in &shared {
         if let Some(twin) = twin {
             return Err(Usage(format!(

@@ -4,16 +4,16 @@
 use ottla_cli::exit::Failure;
 use ottla_schema::compatibility::{Level, Policy};
 use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{self as serdes, LocalSchema, Publication, Registry, SchemaText, Version};
+use ottla_serdes::internal::{self as serdes, LocalSchema, PublishMode, Registry, SchemaText, Version};
 
-use super::breaks::{self, Break, Named};
+use super::breaks::{self, Break, NamedSchema};
 use super::file::{self, InvalidFile};
 use super::registry::{found, numbers, offered};
 use super::warnings::Warnings;
 
 const INVALID_SCHEMA: i32 = 42201;
 
-pub(super) enum Verdict {
+pub(super) enum CheckResult {
     Compatible,
     /// The subject has the schema as this version.
     Registered(i32),
@@ -25,7 +25,7 @@ pub(super) enum Verdict {
 }
 
 pub(super) struct Assessment {
-    pub(super) verdict: Verdict,
+    pub(super) verdict: CheckResult,
     /// The compatibility level that determined the result.
     pub(super) level: Level,
     pub(super) breaks: Vec<Break>,
@@ -41,7 +41,7 @@ impl Assessment {
     /// Returns the assessment of a file with which nothing is wrong.
     pub(super) fn new(level: Level) -> Assessment {
         let (breaks, messages, new_imports, warnings) = Default::default();
-        Assessment { verdict: Verdict::Compatible, level, breaks, messages, new_imports, warnings }
+        Assessment { verdict: CheckResult::Compatible, level, breaks, messages, new_imports, warnings }
     }
 }
 
@@ -59,15 +59,15 @@ impl Candidate<'_> {
     pub(super) async fn assess(&self, versions: &[i32], demanded: Option<Level>) -> anyhow::Result<Assessment> {
         let Candidate { registry, subject, path, schema, normalize } = *self;
         let (own_level, policy) = rules(registry, subject).await?;
-        let new = Named { name: path, schema: &*schema.parsed };
+        let new = NamedSchema { name: path, schema: &*schema.parsed };
         let mut result = Assessment::new(own_level);
         let missing = schema.missing_imports(registry, subject, normalize).await.map_err(|error| self.explained(error))?;
         let mut earlier = versions;
         if missing.is_empty() {
-            let text = schema.publish_imports(registry, subject, Publication::LookUp, normalize).await?;
+            let text = schema.publish_imports(registry, subject, PublishMode::LookUp, normalize).await?;
             let registered = found(registry.look_up(subject, &text, normalize).await).map_err(|error| self.explained(error))?;
             if let Some(number) = registered.and_then(|registered| registered.version) {
-                result.verdict = Verdict::Registered(number);
+                result.verdict = CheckResult::Registered(number);
                 earlier = &versions[..versions.partition_point(|version| *version < number)];
             } else {
                 let answer = self.ask(&text, breaks::compared(own_level, versions)).await.map_err(|error| self.explained(error))?;
@@ -76,15 +76,15 @@ impl Candidate<'_> {
                     if result.breaks.is_empty() {
                         file::check_as_new(schema, path)?;
                     }
-                    return Ok(Assessment { verdict: Verdict::Incompatible, messages: answer.messages, ..result });
+                    return Ok(Assessment { verdict: CheckResult::Incompatible, messages: answer.messages, ..result });
                 }
             }
         } else {
-            result.verdict = Verdict::Unconfirmed;
+            result.verdict = CheckResult::Unconfirmed;
             result.breaks = compare(registry, subject, versions, new, (own_level, policy), false).await?;
             for (import, parsed) in missing {
                 let (versions, rules) = (numbers(registry, &import, false).await?, rules(registry, &import).await?);
-                let new = Named { name: &format!("the new {import}"), schema: &*parsed };
+                let new = NamedSchema { name: &format!("the new {import}"), schema: &*parsed };
                 result.breaks.extend(compare(registry, &import, &versions, new, rules, true).await?);
                 result.new_imports.push(import);
             }
@@ -94,10 +94,10 @@ impl Candidate<'_> {
             result.breaks = compare(registry, subject, earlier, new, (level, policy), false).await?;
         }
         if !result.breaks.is_empty() {
-            result.verdict = Verdict::Incompatible;
-        } else if !matches!(result.verdict, Verdict::Registered(_)) {
+            result.verdict = CheckResult::Incompatible;
+        } else if !matches!(result.verdict, CheckResult::Registered(_)) {
             if let Some(mode) = offered(registry.mode(Some(subject), true).await)?.flatten().filter(|mode| mode != "READWRITE") {
-                result.verdict = Verdict::Closed(mode);
+                result.verdict = CheckResult::Closed(mode);
             }
             result.warnings = Warnings::of(new);
             if let Err(error) = self.warn(&mut result.warnings, versions, [Some(own_level), demanded], policy).await {
@@ -109,7 +109,7 @@ impl Candidate<'_> {
 
     /// Collects warnings from the versions that the levels cover, and from the latest one's rules.
     async fn warn(&self, warnings: &mut Warnings, versions: &[i32], levels: [Option<Level>; 2], policy: Policy) -> Result<(), SerdesError> {
-        let new = Named { name: self.path, schema: &*self.schema.parsed };
+        let new = NamedSchema { name: self.path, schema: &*self.schema.parsed };
         for (age, &number) in versions.iter().rev().enumerate() {
             let levels: Vec<Level> = levels.iter().copied().flatten().filter(|level| age == 0 || level.is_transitive()).collect();
             if levels.is_empty() {
@@ -117,7 +117,7 @@ impl Candidate<'_> {
             }
             let stored = self.registry.resolve(self.registry.own_version(self.subject, Version::Number(number), false).await?).await?;
             let (name, schema) = (format!("version {number}"), stored.parse()?);
-            let old = Named { name: &name, schema: &*schema };
+            let old = NamedSchema { name: &name, schema: &*schema };
             levels.into_iter().for_each(|level| warnings.compare(old, new, level, policy));
             if age == 0 {
                 warnings.compare_tags(old, &stored.registered.others, new);
@@ -126,7 +126,7 @@ impl Candidate<'_> {
         Ok(())
     }
 
-    async fn ask(&self, text: &SchemaText, compared: &[i32]) -> Result<serdes::Verdict, SerdesError> {
+    async fn ask(&self, text: &SchemaText, compared: &[i32]) -> Result<serdes::CompatibilityResult, SerdesError> {
         if let Some(verdict) = offered(self.registry.compatibility(self.subject, None, text, self.normalize).await)? {
             return Ok(verdict);
         }
@@ -137,7 +137,7 @@ impl Candidate<'_> {
                 return Ok(verdict);
             }
         }
-        Ok(serdes::Verdict { is_compatible: true, messages: Vec::new() })
+        Ok(serdes::CompatibilityResult { is_compatible: true, messages: Vec::new() })
     }
 
     fn explained(&self, error: SerdesError) -> anyhow::Error {
@@ -162,7 +162,7 @@ async fn compare(
     registry: &Registry,
     subject: &str,
     versions: &[i32],
-    new: Named<'_>,
+    new: NamedSchema<'_>,
     (level, policy): (Level, Policy),
     names_subject: bool,
 ) -> anyhow::Result<Vec<Break>> {
@@ -170,7 +170,7 @@ async fn compare(
     for &number in breaks::compared(level, versions).iter().rev() {
         let old = registry.resolve(registry.own_version(subject, Version::Number(number), false).await?).await?.parse()?;
         let name = if names_subject { format!("version {number} of {subject}") } else { format!("version {number}") };
-        all.extend(breaks::between(Named { name: &name, schema: &*old }, new, level, policy)?);
+        all.extend(breaks::between(NamedSchema { name: &name, schema: &*old }, new, level, policy)?);
     }
     Ok(all)
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 /// A schema and its name in a sentence, such as `version 2` or `order.avsc`.
 #[derive(Clone, Copy)]
-pub(super) struct Named<'a> {
+pub(super) struct NamedSchema<'a> {
     pub(super) name: &'a str,
     pub(super) schema: &'a dyn Schema,
 }
@@ -31,7 +31,7 @@ pub(super) fn compared<T>(level: Level, earlier: &[T]) -> &[T] {
 }
 
 /// Returns the incompatibilities in the directions that the level requires.
-pub(super) fn between(old: Named<'_>, new: Named<'_>, level: Level, policy: Policy) -> Result<Vec<Break>, SchemaError> {
+pub(super) fn between(old: NamedSchema<'_>, new: NamedSchema<'_>, level: Level, policy: Policy) -> Result<Vec<Break>, SchemaError> {
     let mut breaks = Vec::new();
     for (is_protected, is_backward, reader, writer) in [(level.is_backward(), true, new, old), (level.is_forward(), false, old, new)] {
         if !is_protected {

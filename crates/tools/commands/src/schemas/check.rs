@@ -10,8 +10,8 @@ use ottla_cli::session::Session;
 use ottla_serdes::internal::Registry;
 use serde_json::json;
 
-use super::assessment::{Assessment, Candidate, Verdict};
-use super::breaks::{self, Named};
+use super::assessment::{Assessment, Candidate, CheckResult};
+use super::breaks::{self, NamedSchema};
 use super::file::{self, InvalidFile};
 use super::warnings::Warnings;
 use super::{options, registry};
@@ -35,7 +35,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     let candidate = Candidate { registry, subject, path, schema: &schema, normalize: options.has("normalize") };
     let assessment = candidate.assess(&versions, options::level(options)?).await?;
     let target = format!("{}'{subject}'", if versions.is_empty() { "the new subject " } else { "" });
-    conclude(session, options, Named { name: path, schema: &*schema.parsed }, Some(subject), &target, &assessment)
+    conclude(session, options, NamedSchema { name: path, schema: &*schema.parsed }, Some(subject), &target, &assessment)
 }
 
 /// Prints an error, and returns an exit code distinct from those of compatibility results.
@@ -61,7 +61,7 @@ pub(super) fn print_warnings(session: &mut Session, warnings: &Warnings) {
 pub(super) fn conclude(
     session: &mut Session,
     options: &Options,
-    Named { name: path, schema }: Named<'_>,
+    NamedSchema { name: path, schema }: NamedSchema<'_>,
     subject: Option<&str>,
     target: &str,
     assessment: &Assessment,
@@ -71,11 +71,11 @@ pub(super) fn conclude(
         _ if is_harmful(options, assessment) => {
             ("harmful", Exit::FAILURE, format!("{path} is compatible with {target} ({level}), but has warnings, which --strict refuses."))
         }
-        Verdict::Compatible => ("compatible", Exit::SUCCESS, format!("{path} is compatible with {target} ({level}).")),
-        Verdict::Registered(number) => ("registered", Exit::SUCCESS, format!("{path} is version {number} of {target} already.")),
-        Verdict::Incompatible => ("incompatible", Exit::FAILURE, format!("{path} is incompatible with {target} ({level}).")),
-        Verdict::Closed(mode) => ("closed", NOT_CONFIRMED, format!("{path} breaks nothing ({level}), but {target} is in the mode {mode}.")),
-        Verdict::Unconfirmed => {
+        CheckResult::Compatible => ("compatible", Exit::SUCCESS, format!("{path} is compatible with {target} ({level}).")),
+        CheckResult::Registered(number) => ("registered", Exit::SUCCESS, format!("{path} is version {number} of {target} already.")),
+        CheckResult::Incompatible => ("incompatible", Exit::FAILURE, format!("{path} is incompatible with {target} ({level}).")),
+        CheckResult::Closed(mode) => ("closed", NOT_CONFIRMED, format!("{path} breaks nothing ({level}), but {target} is in the mode {mode}.")),
+        CheckResult::Unconfirmed => {
             let imports = listed(assessment.new_imports.iter().map(String::as_str), "and");
             let sentence =
                 format!("{path} breaks nothing by the local rules ({level}). The registry can confirm that once it has the new {imports}.");

@@ -2,7 +2,7 @@
 
 use ottla_serdes::internal::{LocalSchema, Registry, Version};
 
-use super::assessment::{self, Candidate, Verdict};
+use super::assessment::{self, Candidate, CheckResult};
 use super::{breaks, delete, diff, registry};
 
 /// What a registry would do with a new schema.
@@ -19,13 +19,13 @@ pub async fn assess_schema(registry: &Registry, subject: &str, schema: &LocalSch
     let versions = registry::numbers(registry, subject, false).await?;
     let assessment = Candidate { registry, subject, path: "the new schema", schema, normalize: false }.assess(&versions, None).await?;
     Ok(match assessment.verdict {
-        Verdict::Compatible | Verdict::Unconfirmed => {
+        CheckResult::Compatible | CheckResult::Unconfirmed => {
             SchemaVerdict::Accepted(assessment.warnings.lines().map(|line| format!("Warning for {line}")).collect())
         }
-        Verdict::Registered(version) => SchemaVerdict::Registered(version),
-        Verdict::Closed(mode) => SchemaVerdict::Refused(vec![format!("The subject is in the mode {mode}, and takes no new version.")]),
-        Verdict::Incompatible if assessment.breaks.is_empty() => SchemaVerdict::Refused(assessment.messages),
-        Verdict::Incompatible => SchemaVerdict::Refused(breaks::sentences(&assessment.breaks)),
+        CheckResult::Registered(version) => SchemaVerdict::Registered(version),
+        CheckResult::Closed(mode) => SchemaVerdict::Refused(vec![format!("The subject is in the mode {mode}, and takes no new version.")]),
+        CheckResult::Incompatible if assessment.breaks.is_empty() => SchemaVerdict::Refused(assessment.messages),
+        CheckResult::Incompatible => SchemaVerdict::Refused(breaks::sentences(&assessment.breaks)),
     })
 }
 

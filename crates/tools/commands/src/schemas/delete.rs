@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::options;
 use super::registry::{existing_numbers, fetch, named, numbers, offered};
 
-struct Doomed {
+struct VersionToDelete {
     /// The name under which the registry keeps the subject. The user may have typed an alias.
     subject: String,
     number: i32,
@@ -120,7 +120,7 @@ async fn choose(registry: &Registry, subject: &str, version: Option<Version>, pe
 }
 
 /// Determines the effect of deleting a version, and rejects it if another schema references it.
-async fn examine(registry: &Registry, subject: &str, number: i32, permanent: bool, with_subject: bool) -> anyhow::Result<Doomed> {
+async fn examine(registry: &Registry, subject: &str, number: i32, permanent: bool, with_subject: bool) -> anyhow::Result<VersionToDelete> {
     let version = Version::Number(number);
     let schema = registry.version(subject, version, permanent).await?;
     let (id, own) = (schema.id, schema.subject.unwrap_or_else(|| subject.to_owned()));
@@ -137,10 +137,10 @@ async fn examine(registry: &Registry, subject: &str, number: i32, permanent: boo
     };
     let keeps = |(other, its_number): &(String, i32)| *other != own || (!with_subject && *its_number != number);
     let kept_by = usages.into_iter().find(keeps).map(|(other, _)| other);
-    Ok(Doomed { subject: own, number, id, kept_by })
+    Ok(VersionToDelete { subject: own, number, id, kept_by })
 }
 
-fn consequence(version: &Doomed, permanent: bool) -> String {
+fn consequence(version: &VersionToDelete, permanent: bool) -> String {
     let (number, id) = (version.number, or_missing(&version.id));
     match &version.kept_by {
         _ if !permanent => format!("version {number}: records with the id {id} stay readable"),

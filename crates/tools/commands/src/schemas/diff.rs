@@ -15,11 +15,11 @@ use ottla_serdes::internal::{Reference, Registry};
 use serde_json::json;
 use similar::{ChangeTag, TextDiff};
 
-use super::breaks::{self, Named};
+use super::breaks::{self, NamedSchema};
 use super::{assessment, file, options, registry};
 
 /// After this time the diff is still correct, but may be longer than necessary.
-const SEARCH_FOR: Duration = Duration::from_secs(2);
+const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Side {
     name: String,
@@ -29,8 +29,8 @@ struct Side {
 }
 
 impl Side {
-    fn named(&self) -> Named<'_> {
-        Named { name: &self.name, schema: &*self.schema }
+    fn named(&self) -> NamedSchema<'_> {
+        NamedSchema { name: &self.name, schema: &*self.schema }
     }
 }
 
@@ -112,7 +112,7 @@ async fn stored(registry: &Registry, subject: &str, word: &str, deleted: bool) -
 pub(super) async fn lines(registry: &Registry, subject: &str, old: i32, new: i32) -> anyhow::Result<Vec<(char, String)>> {
     let old = stored(registry, subject, &old.to_string(), false).await?;
     let (before, after) = texts(&old, &stored(registry, subject, &new.to_string(), false).await?);
-    let diff = TextDiff::configure().timeout(SEARCH_FOR).diff_lines(before.as_str(), after.as_str());
+    let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(before.as_str(), after.as_str());
     let mark = |tag| match tag {
         ChangeTag::Delete => '-',
         ChangeTag::Insert => '+',
@@ -129,6 +129,6 @@ fn texts(old: &Side, new: &Side) -> (String, String) {
 
 fn unified(old: &Side, new: &Side) -> String {
     let (before, after) = texts(old, new);
-    let diff = TextDiff::configure().timeout(SEARCH_FOR).diff_lines(before.as_str(), after.as_str());
+    let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(before.as_str(), after.as_str());
     diff.unified_diff().header(&printable(&old.name), &printable(&new.name)).to_string()
 }

@@ -5,7 +5,7 @@ use std::io::Write;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage};
-use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, or_missing, print_json, printable, text};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, or_missing, print_json, printable, text};
 use ottla_cli::session::Session;
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::registry::{existing_numbers, found, numbers, offered, summary};
 
-const AT_ONCE: usize = 8;
+const MAX_IN_FLIGHT: usize = 8;
 
 /// A subject, one of its versions, and whether that is soft deleted.
 type Row = (String, Version, bool);
@@ -56,7 +56,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
 async fn describe(registry: &Registry, rows: Vec<Row>) -> anyhow::Result<Vec<Value>> {
     let (mut rows, mut asked, mut entries) = (rows.into_iter(), VecDeque::new(), Vec::new());
     loop {
-        asked.extend(rows.by_ref().take(AT_ONCE - asked.len()).map(|row| tokio::spawn(entry(registry.clone(), row))));
+        asked.extend(rows.by_ref().take(MAX_IN_FLIGHT - asked.len()).map(|row| tokio::spawn(entry(registry.clone(), row))));
         let Some(next) = asked.pop_front() else { return Ok(entries) };
         entries.extend(next.await??);
     }
@@ -85,7 +85,7 @@ async fn entry(registry: Registry, (subject, version, is_deleted): Row) -> anyho
 
 fn table(entries: &[Value], of_versions: bool) -> Table {
     let version = number(if of_versions { "VERSION" } else { "LATEST" });
-    let mut table = Table::new([text("SUBJECT").cut(Cut::Middle), version, number("ID"), text("FORMAT"), text("")]);
+    let mut table = Table::new([text("SUBJECT").cut(Elide::Middle), version, number("ID"), text("FORMAT"), text("")]);
     for entry in entries {
         let is_deleted = entry["deleted"] == true;
         let tone = if is_deleted { Tone::Quiet } else { Tone::Normal };

@@ -53,7 +53,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         session.warn(notice);
     }
     session.warn_of_secrets(&options);
-    session.limit_waits(options.wait_limit()?);
+    session.set_wait_limit(options.wait_limit()?);
     session.log_to_stderr();
     let (action, operands) = options::action(&options).map_err(advised)?;
     options.only_with("against-include", &["against"])?;
@@ -68,7 +68,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 fn online(session: &mut Session, options: &Options, action: &str, operands: &[&str]) -> anyhow::Result<Exit> {
     let (registry, is_default) = registry::find(session, options)?;
     session.set_cluster(Some(&registry.url().to_string()));
-    runtime()?.block_on(act(session, options, &registry, action, operands)).map_err(|error| {
+    runtime()?.block_on(run_action(session, options, &registry, action, operands)).map_err(|error| {
         if !(is_default && matches!(error.downcast_ref(), Some(SerdesError::Unavailable(_)))) {
             return error;
         }
@@ -76,7 +76,7 @@ fn online(session: &mut Session, options: &Options, action: &str, operands: &[&s
     })
 }
 
-async fn act(session: &mut Session, options: &Options, registry: &Registry, action: &str, operands: &[&str]) -> anyhow::Result<Exit> {
+async fn run_action(session: &mut Session, options: &Options, registry: &Registry, action: &str, operands: &[&str]) -> anyhow::Result<Exit> {
     let (first, second) = (operands.first().copied(), operands.get(1).copied());
     // The number of operands was already validated.
     match action {

@@ -7,11 +7,11 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, or_missing, print_json, printable};
 use ottla_cli::session::Session;
 use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{Publication, Registry, has_metadata};
+use ottla_serdes::internal::{PublishMode, Registry, has_metadata};
 use serde_json::json;
 
-use super::assessment::{Candidate, Verdict};
-use super::breaks::Named;
+use super::assessment::{Candidate, CheckResult};
+use super::breaks::NamedSchema;
 use super::file::{self, InvalidFile};
 use super::warnings::Warnings;
 use super::{check, registry};
@@ -24,7 +24,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     if has_metadata(&saved.others) {
         session.warn(format_args!("the metadata in {path} is not registered; use the REST API for that"));
     }
-    let new = Named { name: path, schema: &*schema.parsed };
+    let new = NamedSchema { name: path, schema: &*schema.parsed };
     let candidate = Candidate { registry, subject, path, schema: &schema, normalize: options.has("normalize") };
     // The assessment comes first, so that a file that breaks consumers leaves no imports behind.
     let assessed = match registry::numbers(registry, subject, false).await {
@@ -38,17 +38,17 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
         Err(error) if may_go_unchecked && matches!(error.downcast_ref(), Some(SerdesError::Registry { status: 403, .. })) => {}
         Err(error) => return Err(error),
         Ok((is_new, assessment)) => {
-            if matches!(assessment.verdict, Verdict::Incompatible) || check::is_harmful(options, &assessment) {
+            if matches!(assessment.verdict, CheckResult::Incompatible) || check::is_harmful(options, &assessment) {
                 return check::conclude(session, options, new, Some(subject), &format!("'{subject}'"), &assessment);
             }
             match &assessment.verdict {
-                Verdict::Closed(mode) => {
+                CheckResult::Closed(mode) => {
                     let failure = Failure::new(format!("'{subject}' is in {mode} mode and does not accept new versions"));
                     return Err(failure.advise("change it with 'ottla schemas mode'").into());
                 }
-                Verdict::Registered(_) => exists = true,
-                Verdict::Unconfirmed if is_dry => session.warn("the registry lacks imports, so only the local rules were applied"),
-                Verdict::Compatible | Verdict::Unconfirmed | Verdict::Incompatible => {}
+                CheckResult::Registered(_) => exists = true,
+                CheckResult::Unconfirmed if is_dry => session.warn("the registry lacks imports, so only the local rules were applied"),
+                CheckResult::Compatible | CheckResult::Unconfirmed | CheckResult::Incompatible => {}
             }
             (is_new_subject, imports, warnings) = (is_new, assessment.new_imports, assessment.warnings);
         }
@@ -62,7 +62,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     {
         session.warn(format_args!("'{subject}' is a new subject; a similar one is '{near}'"));
     }
-    let publication = if exists { Publication::LookUp } else { Publication::Register };
+    let publication = if exists { PublishMode::LookUp } else { PublishMode::Register };
     let registered =
         if is_dry && !exists { None } else { Some(schema.publish(registry, subject, publication, candidate.normalize).await?) };
     let (version, id) = registered.as_ref().map_or((None, None), |registered| (registered.version, registered.id));

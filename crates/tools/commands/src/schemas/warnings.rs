@@ -10,7 +10,7 @@ use ottla_schema::hazards::{self, Direction, Hazard, Tags};
 use ottla_serdes::internal::Rule;
 use serde_json::{Map, Value, json};
 
-use super::breaks::{Named, with_names};
+use super::breaks::{NamedSchema, with_names};
 
 struct Warning {
     hazard: Hazard,
@@ -23,7 +23,7 @@ pub(super) struct Warnings(Vec<Warning>);
 
 impl Warnings {
     /// Starts with what is wrong with the new version on its own.
-    pub(super) fn of(new: Named<'_>) -> Warnings {
+    pub(super) fn of(new: NamedSchema<'_>) -> Warnings {
         let mut warnings = Warnings::default();
         warnings.add(hazards::within(new.schema), None);
         warnings
@@ -34,7 +34,7 @@ impl Warnings {
     }
 
     /// Adds the hazards in the directions that the level protects.
-    pub(super) fn compare(&mut self, old: Named<'_>, new: Named<'_>, level: Level, policy: Policy) {
+    pub(super) fn compare(&mut self, old: NamedSchema<'_>, new: NamedSchema<'_>, level: Level, policy: Policy) {
         let directions = [(level.is_backward(), Direction::Backward, new, old), (level.is_forward(), Direction::Forward, old, new)];
         for (_, direction, reader, writer) in directions.into_iter().filter(|(is_protected, ..)| *is_protected) {
             let found = hazards::between(reader.schema, writer.schema, direction, policy);
@@ -44,10 +44,10 @@ impl Warnings {
 
     /// Warns about fields that a rule inherited from the latest version no longer covers. `others`
     /// has that version's `ruleSet` and `metadata`.
-    pub(super) fn compare_tags(&mut self, old: Named<'_>, others: &Map<String, Value>, new: Named<'_>) {
+    pub(super) fn compare_tags(&mut self, old: NamedSchema<'_>, others: &Map<String, Value>, new: NamedSchema<'_>) {
         let rules: Vec<Rule<'_>> = Rule::all(others).filter(|rule| rule.is_enabled() && rule.tags().next().is_some()).collect();
         if !rules.is_empty() {
-            let tags = |schema: Named<'_>| hazards::tags(schema.schema).map(|tags| with_metadata(tags, others));
+            let tags = |schema: NamedSchema<'_>| hazards::tags(schema.schema).map(|tags| with_metadata(tags, others));
             self.add(tags(old).and_then(|before| Ok(dropped_tags(&before, &tags(new)?, &rules, old.name))), None);
         }
     }
@@ -149,12 +149,12 @@ mod tests {
             ottla_schema::parse(SchemaType::Avro, &text, &[], Strictness::Stored).unwrap()
         });
         let mut warnings = Warnings::default();
-        warnings.compare_tags(Named { name: "old", schema: &*old }, others.as_object().unwrap(), Named { name: "new", schema: &*new });
+        warnings.compare_tags(NamedSchema { name: "old", schema: &*old }, others.as_object().unwrap(), NamedSchema { name: "new", schema: &*new });
         warnings.0.into_iter().map(|warning| warning.hazard.field).collect()
     }
 
     #[test]
-    fn a_field_that_escapes_a_rule_is_named() {
+    fn field_that_loses_a_rules_tag_is_reported() {
         let mut others = json!({"ruleSet": {"domainRules": [{"name": "hide", "type": "ENCRYPT", "tags": ["PII"]}]}});
         assert_eq!(escaped(&["card!", "iban!"], &["card", "iban!"], &others), ["R.card"]);
         assert_eq!(escaped(&["card!"], &["pan"], &others), ["R.card"]);

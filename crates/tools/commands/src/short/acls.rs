@@ -8,7 +8,7 @@ use ottla_security::internal::Network;
 use ottla_wire::common::{suggest, topic_name};
 
 use super::definition::{Flags, Names, Operand, Short};
-use super::sentence::Sentence;
+use super::short_args::ShortArgs;
 
 /// The types of resources, which are also the tool's flags for them.
 pub(crate) const RESOURCE_TYPES: [&str; 6] = ["topic", "group", "cluster", "transactional-id", "delegation-token", "user-principal"];
@@ -103,7 +103,7 @@ fn host() -> Arg {
 }
 
 /// Translates `USER OPERATIONS RESOURCE...`. `side` is `allow` or `deny`.
-fn rule(sentence: &mut Sentence, side: &str) -> Result<(), Usage> {
+fn rule(sentence: &mut ShortArgs, side: &str) -> Result<(), Usage> {
     let principals = format!("{side}-principal");
     if !sentence.has(&principals) {
         principal(sentence, &principals)?;
@@ -138,7 +138,7 @@ fn rule(sentence: &mut Sentence, side: &str) -> Result<(), Usage> {
 }
 
 /// Returns an error if the rule would have no effect on one of its resources.
-fn check_effect(sentence: &Sentence) -> Result<(), Usage> {
+fn check_effect(sentence: &ShortArgs) -> Result<(), Usage> {
     if let Some(name) = sentence.values("topic").into_iter().find(|name| *name != "*" && topic_name::validate(name).is_err()) {
         return Err(Usage(format!(
             "'{name}' is not a valid topic name; repeat 'topic NAME' for each topic, or use a prefix with --prefixed"
@@ -157,7 +157,7 @@ fn check_effect(sentence: &Sentence) -> Result<(), Usage> {
     }
 }
 
-fn principal(sentence: &mut Sentence, flag: &str) -> Result<(), Usage> {
+fn principal(sentence: &mut ShortArgs, flag: &str) -> Result<(), Usage> {
     let user = sentence.operand("USER")?;
     // The name in a certificate has commas too, as in `CN=alice,O=shop`.
     let name = user.strip_prefix("User:").unwrap_or(&user);
@@ -172,7 +172,7 @@ pub(crate) fn resource_type(word: &str) -> Option<&'static str> {
     RESOURCE_TYPES.into_iter().find(|type_| word.strip_suffix('s').unwrap_or(word) == *type_)
 }
 
-fn resources(sentence: &mut Sentence) -> Result<(), Usage> {
+fn resources(sentence: &mut ShortArgs) -> Result<(), Usage> {
     while sentence.peek().is_some() {
         let word = sentence.operand("RESOURCE")?;
         let Some(type_) = resource_type(&word) else {

@@ -6,7 +6,7 @@ use ottla_cli::secret_text;
 use ottla_wire::common::suggest;
 
 use super::definition::{Flags, Names, Operand, Short};
-use super::sentence::Sentence;
+use super::short_args::ShortArgs;
 
 const TYPE: Operand = Operand {
     names: Names::EntityType,
@@ -88,7 +88,7 @@ pub(super) const UNSET: Short = Short {
 
 /// Takes the type of the entity, and returns the flag for its name and the type as `--entity-type`
 /// takes it. Returns `None` if no name follows, because the type or a flag says it all.
-fn entity_type(sentence: &mut Sentence) -> Result<Option<(&'static str, &'static str)>, Usage> {
+fn entity_type(sentence: &mut ShortArgs) -> Result<Option<(&'static str, &'static str)>, Usage> {
     let word = sentence.peek().unwrap_or_default();
     // Flags that take a name come first, so `brokers` does not match `broker-defaults`.
     let Some((flag, type_)) = TYPE_FLAGS.into_iter().find(|(flag, type_)| word == *flag || word == *type_) else {
@@ -109,7 +109,7 @@ fn entity_type(sentence: &mut Sentence) -> Result<Option<(&'static str, &'static
     Ok(Some((flag, type_)))
 }
 
-fn one_entity(sentence: &mut Sentence) -> Result<(), Usage> {
+fn one_entity(sentence: &mut ShortArgs) -> Result<(), Usage> {
     let Some((flag, type_)) = entity_type(sentence)? else { return Ok(()) };
     let name = sentence.operand("NAME")?;
     // Any user or client name is valid, so the first config would be parsed as the name.

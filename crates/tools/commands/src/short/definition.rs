@@ -6,7 +6,7 @@ use ottla_cli::exit::Usage;
 use ottla_cli::tool::Tool;
 use ottla_wire::internal::SharedSort;
 
-use super::sentence::Sentence;
+use super::short_args::ShortArgs;
 
 /// A short command, such as `ottla topics create` or `ottla consume`.
 pub(crate) struct Short {
@@ -31,7 +31,7 @@ pub(crate) struct Short {
     /// Example arguments, each with the equivalent arguments of Kafka's tool, if any.
     pub(super) examples: &'static [(&'static str, &'static str)],
     /// Turns the operands and the own flags into flags of the tool.
-    pub(super) translate: fn(&mut Sentence) -> Result<(), Usage>,
+    pub(super) translate: fn(&mut ShortArgs) -> Result<(), Usage>,
 }
 
 /// A positional argument.

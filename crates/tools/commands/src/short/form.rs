@@ -13,15 +13,15 @@ use ottla_wire::common::suggest;
 use super::definition::Short;
 use crate::TOOLS;
 
-pub(super) enum Form {
+pub(super) enum CommandStyle {
     /// The command, and whether the first operand is its verb.
     Short(&'static Short, bool),
     Kafkas(&'static Tool),
 }
 
 /// Classifies the arguments after a noun as short or Kafka-style. `shorts` are the noun's commands.
-pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> Result<Form, Usage> {
-    let Some(tool) = TOOLS.iter().find(|tool| tool.noun() == shorts[0].nouns[0]) else { return Ok(Form::Short(shorts[0], false)) };
+pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> Result<CommandStyle, Usage> {
+    let Some(tool) = TOOLS.iter().find(|tool| tool.noun() == shorts[0].nouns[0]) else { return Ok(CommandStyle::Short(shorts[0], false)) };
     let command = (tool.command)();
     let as_kafkas = Options::parse(command.clone(), words, compat).ok();
     let has = |flag: &str| as_kafkas.as_ref().is_some_and(|options| !options.occurrences(&[flag]).is_empty());
@@ -35,14 +35,14 @@ pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> R
     let defines_v = |short: &Short| short.letters.iter().any(|(letter, _)| *letter == 'v');
     let is_verbose = words.iter().any(|word| word == "-v") && shorts.iter().any(|&short| is_typed(short) && defines_v(short));
     if (has("version") && !is_verbose) || (has_action && (works_alone || has_subject)) {
-        return Ok(Form::Kafkas(tool));
+        return Ok(CommandStyle::Kafkas(tool));
     }
     // Flags may precede the verb, and only the verb's definition says which take a value.
     let mut first_operand = words.first().filter(|word| !word.starts_with('-')).cloned();
     let mut mistaken = None;
     for &short in shorts.iter().filter(|short| is_typed(short)) {
         match Options::parse(short.command(), words, false).map(|options| options.stray().first().cloned()) {
-            Ok(Some(verb)) if short.verbs.contains(&verb.as_str()) => return Ok(Form::Short(short, true)),
+            Ok(Some(verb)) if short.verbs.contains(&verb.as_str()) => return Ok(CommandStyle::Short(short, true)),
             Ok(_) => {}
             // The command reports the mistake when it parses the words itself.
             Err(_) if first_operand.as_ref().is_none_or(|verb| short.verbs.contains(&verb.as_str())) => mistaken = mistaken.or(Some(short)),
@@ -52,16 +52,16 @@ pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> R
     let is_action = |flag: &str| shorts.iter().any(|short| short.action == Some(flag));
     let has_action = has_action || words.iter().filter_map(|word| word.strip_prefix("--")).any(is_action);
     if let Some(short) = mistaken.filter(|_| !has_action || first_operand.is_some()) {
-        return Ok(Form::Short(short, true));
+        return Ok(CommandStyle::Short(short, true));
     }
     if compat || has_action || has("help") {
-        return Ok(Form::Kafkas(tool));
+        return Ok(CommandStyle::Kafkas(tool));
     }
     let default = shorts[0];
     if first_operand.is_none() {
         first_operand = Options::parse(default.command(), words, false).ok().and_then(|options| options.stray().first().cloned());
     }
-    let Some(word) = first_operand else { return Ok(Form::Short(default, false)) };
+    let Some(word) = first_operand else { return Ok(CommandStyle::Short(default, false)) };
     let word = ottla_cli::secret_text::hide(&word);
     Err(Usage(match suggest::closest(&word, shorts.iter().flat_map(|short| short.verbs).copied()) {
         // Users of rpk write `topic consume`.

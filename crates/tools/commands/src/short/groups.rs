@@ -4,7 +4,7 @@ use ottla_cli::args::{flag, value};
 use ottla_cli::exit::Usage;
 
 use super::definition::{Flags, Names, Operand, Short};
-use super::sentence::Sentence;
+use super::short_args::ShortArgs;
 
 const GROUPS: Operand = Operand { names: Names::Group, usage: "GROUP...", help: "The consumer groups" };
 const GROUP: Operand = Operand { names: Names::Group, usage: "GROUP", help: "The consumer group, which must have no members" };
@@ -116,7 +116,7 @@ pub(super) const LAG: Short = Short {
 };
 
 /// Takes the groups to describe. A word after `--watch` is one of them unless it is a number.
-fn watched(sentence: &mut Sentence) -> Result<(), Usage> {
+fn watched(sentence: &mut ShortArgs) -> Result<(), Usage> {
     for value in sentence.take("watch") {
         if value.is_empty() || value.trim_end_matches('s').parse::<f64>().is_ok() {
             sentence.add("watch", value);
@@ -130,7 +130,7 @@ fn watched(sentence: &mut Sentence) -> Result<(), Usage> {
 
 /// Takes a single group, because a second word is more likely the rest of a value, as in
 /// `--to-datetime -1d 12h`.
-fn one_group(sentence: &mut Sentence) -> Result<(), Usage> {
+fn one_group(sentence: &mut ShortArgs) -> Result<(), Usage> {
     if !sentence.has_any(&["group", "all-groups"]) {
         let group = sentence.operand("GROUP")?;
         sentence.add("group", group);

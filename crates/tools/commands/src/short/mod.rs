@@ -13,7 +13,7 @@ mod definition;
 mod form;
 mod groups;
 mod records;
-mod sentence;
+mod short_args;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -31,8 +31,8 @@ use ottla_cli::session::Session;
 use ottla_cli::tool::Tool;
 
 use crate::tool;
-use form::Form;
-use sentence::Sentence;
+use form::CommandStyle;
+use short_args::ShortArgs;
 
 pub(crate) use acls::{RESOURCE_TYPES, ROLES, resource_type};
 pub(crate) use definition::{Names, Short};
@@ -47,9 +47,9 @@ pub(crate) fn run(noun: &str, words: &[OsString]) -> Option<Exit> {
     let result = args::utf8(words.to_vec()).map_err(Into::into).and_then(|text| {
         session.hide_secrets_of(&text);
         match form::of(&shorts, &text, session.compat())? {
-            Form::Short(short, has_verb) => run_short(&mut session, short, has_verb, &text),
-            Form::Kafkas(_) if text == ["-h"] && !session.compat() => help(&mut session, definition::verbs_overview(&shorts), &text),
-            Form::Kafkas(namesake) => tool::parse_and_run(namesake, &mut session, words.to_vec(), print_forms),
+            CommandStyle::Short(short, has_verb) => run_short(&mut session, short, has_verb, &text),
+            CommandStyle::Kafkas(_) if text == ["-h"] && !session.compat() => help(&mut session, definition::verbs_overview(&shorts), &text),
+            CommandStyle::Kafkas(namesake) => tool::parse_and_run(namesake, &mut session, words.to_vec(), print_forms),
         }
     });
     Some(session.conclude(result))
@@ -87,7 +87,7 @@ fn translate(short: &Short, typed: &Options, has_verb: bool) -> Result<Options, 
         let verb = short.verbs.first().unwrap_or(&short.nouns[0]);
         return Err(Usage(format!("--{} cannot be used with '{verb}'{hint}", arg.get_long().unwrap_or_default())));
     }
-    let mut sentence = Sentence::new(&typed.stray()[usize::from(has_verb)..], typed.given());
+    let mut sentence = ShortArgs::new(&typed.stray()[usize::from(has_verb)..], typed.given());
     (short.translate)(&mut sentence)?;
     if let Some(action) = short.action {
         sentence.set(action);

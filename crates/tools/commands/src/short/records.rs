@@ -5,7 +5,7 @@ use ottla_cli::exit::Usage;
 use ottla_record_tools::{console_consumer, console_producer};
 
 use super::definition::{Flags, Names, Operand, Short};
-use super::sentence::Sentence;
+use super::short_args::ShortArgs;
 
 pub(super) const PRODUCE: Short = Short {
     nouns: &["produce"],
@@ -25,7 +25,7 @@ pub(super) const PRODUCE: Short = Short {
     translate: produce,
 };
 
-fn produce(sentence: &mut Sentence) -> Result<(), Usage> {
+fn produce(sentence: &mut ShortArgs) -> Result<(), Usage> {
     // JSON records and templates may name their own topics.
     let names_topics = sentence.values("input").last() == Some(&"json") || sentence.values("format").iter().any(|it| it.contains("%t"));
     if !sentence.has("topic") && (sentence.peek().is_some() || !names_topics) {
@@ -86,7 +86,7 @@ pub(super) const CONSUME: Short = Short {
     translate: consume,
 };
 
-fn consume(sentence: &mut Sentence) -> Result<(), Usage> {
+fn consume(sentence: &mut ShortArgs) -> Result<(), Usage> {
     sentence.operands_to("topic", "TOPIC")?;
     sentence.require(&["topic", "include"], "TOPIC")?;
     // Users of kcat and rpk write a template after `-f`.
@@ -117,7 +117,7 @@ fn consume(sentence: &mut Sentence) -> Result<(), Usage> {
 
 /// Translates the start position. It defaults to the first record unless a flag or property sets
 /// it.
-fn start(sentence: &mut Sentence) -> Result<(), Usage> {
+fn start(sentence: &mut ShortArgs) -> Result<(), Usage> {
     // The tool rejects a mix of the flag's two names.
     let properties = if sentence.has("consumer-property") { "consumer-property" } else { "command-property" };
     let has_reset = sentence.values(properties).iter().any(|property| property.starts_with("auto.offset.reset="));

@@ -11,7 +11,7 @@ fn words(line: &str) -> Vec<String> {
 /// Translates the arguments after `ottla` to the tool's flags, or `None` for a Kafka-style line.
 fn flags(line: &[String]) -> Result<Option<Vec<String>>, Usage> {
     let (shorts, words) = (of_noun(&line[0]), &line[1..]);
-    let Form::Short(short, has_verb) = form::of(&shorts, words, false)? else { return Ok(None) };
+    let CommandStyle::Short(short, has_verb) = form::of(&shorts, words, false)? else { return Ok(None) };
     let options = translate(short, &Options::parse(short.command(), words, false)?, has_verb)?;
     Ok(Some(options.given().to_vec()))
 }
@@ -33,7 +33,7 @@ fn the_table_names_only_flags_that_exist() {
 }
 
 #[test]
-fn sentences_become_flags() {
+fn short_commands_translate_to_tool_flags() {
     for (line, expected) in [
         ("topics", "--list"),
         (
@@ -64,7 +64,7 @@ fn sentences_become_flags() {
 }
 
 #[test]
-fn a_sentence_that_would_not_do_what_it_says_is_refused() {
+fn misleading_short_commands_are_rejected() {
     for (line, expected) in [
         ("configs set client-metrics m metrics=a,interval.ms=1000", "separate configs with spaces; replace the comma"),
         ("configs set user u SCRAM-SHA-256=password=p,iterations=8192", "--user=u --add-config=SCRAM-SHA-256=[password=p,iterations=8192]"),
@@ -92,7 +92,7 @@ fn some_words(random: &mut Random, from: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn stray_words_never_take_a_line_from_its_tool() {
+fn extra_arguments_never_make_a_kafka_style_line_a_short_command() {
     let strays: Vec<&str> = SHORT_COMMANDS.iter().flat_map(|short| short.verbs).copied().chain(["topic", "orders", "", "-"]).collect();
     let mut random = Random::new(1);
     for line in [
@@ -117,7 +117,7 @@ fn stray_words_never_take_a_line_from_its_tool() {
 }
 
 #[test]
-fn any_words_give_the_verbs_own_action_or_an_error() {
+fn random_arguments_give_the_verbs_action_or_an_error() {
     let odd = ["-", "--", "", "-p", "-é", "-fé", "-=", "--topic", "--watch", "-o", "-1", "topic", "cluster", "a", "a=b,c", "*", "=", "-y"];
     let mut random = Random::new(2);
     for short in SHORT_COMMANDS {

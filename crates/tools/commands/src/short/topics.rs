@@ -3,7 +3,7 @@
 use ottla_cli::exit::Usage;
 
 use super::definition::{Flags, Names, Operand, Short};
-use super::sentence::Sentence;
+use super::short_args::ShortArgs;
 
 const TOPICS: Operand = Operand { names: Names::Topic, usage: "TOPIC...", help: "Topic names" };
 
@@ -126,7 +126,7 @@ fn topic_flag() -> Vec<clap::Arg> {
 }
 
 /// Takes the new topics. A number beside a name is more likely meant as the number of partitions.
-fn create(sentence: &mut Sentence) -> Result<(), Usage> {
+fn create(sentence: &mut ShortArgs) -> Result<(), Usage> {
     let topics = sentence.operands("TOPIC")?;
     let is_number = |topic: &str| topic.bytes().all(|byte| byte.is_ascii_digit());
     let has_name = sentence.has("topic") || topics.iter().any(|topic| !is_number(topic));
@@ -138,7 +138,7 @@ fn create(sentence: &mut Sentence) -> Result<(), Usage> {
 }
 
 /// Takes at least one topic.
-fn named(sentence: &mut Sentence, for_patterns: Option<&str>) -> Result<(), Usage> {
+fn named(sentence: &mut ShortArgs, for_patterns: Option<&str>) -> Result<(), Usage> {
     sentence.operands_to("topic", "TOPIC")?;
     sentence.require(&["topic"], "TOPIC")?;
     sentence.check_topics(for_patterns)

@@ -14,11 +14,11 @@ use crate::schema_options::PARTS;
 use crate::to_print::{Shown, ToPrint};
 
 /// The maximum number of undecodable records reported individually. The rest are only counted.
-const NAMED: u64 = 20;
+const MAX_REPORTED: u64 = 20;
 
 /// How to handle records that have no schema id or cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Tolerance {
+pub(crate) enum ErrorPolicy {
     /// Print such records as bytes, and warn only about undecodable ones.
     Mixed,
     /// Print such records as bytes, and warn about each.
@@ -30,7 +30,7 @@ pub(crate) enum Tolerance {
 /// The key and value decoders, and the decoded JSON of the current record.
 pub struct Decoding {
     decoders: [Option<Decoder>; 2],
-    tolerance: Tolerance,
+    tolerance: ErrorPolicy,
     texts: [Vec<u8>; 2],
     shown: [Shown; 2],
     /// Why the current record is shown as bytes.
@@ -41,11 +41,11 @@ pub struct Decoding {
     unprinted: UnknownFields,
     /// For key and value, whether to report the next unknown field at once. Interactive viewers
     /// need this, because they print no final summary.
-    pub(crate) tells_of_unknown_fields: [bool; 2],
+    pub(crate) warns_of_unknown_fields: [bool; 2],
 }
 
 impl Decoding {
-    pub(crate) fn new(decoders: [Option<Decoder>; 2], tolerance: Tolerance) -> Decoding {
+    pub(crate) fn new(decoders: [Option<Decoder>; 2], tolerance: ErrorPolicy) -> Decoding {
         Decoding {
             decoders,
             tolerance,
@@ -55,14 +55,14 @@ impl Decoding {
             failures: 0,
             unknown_fields: 0,
             unprinted: UnknownFields::default(),
-            tells_of_unknown_fields: [false; 2],
+            warns_of_unknown_fields: [false; 2],
         }
     }
 
     /// Lets a tool that skips errors skip what Confluent's formatters cannot print.
     pub(crate) fn skip_errors(&mut self) {
-        if self.tolerance == Tolerance::Named {
-            self.tolerance = Tolerance::Refused;
+        if self.tolerance == ErrorPolicy::Named {
+            self.tolerance = ErrorPolicy::Refused;
         }
     }
 
@@ -79,15 +79,15 @@ impl Decoding {
                 Ok(Decoded::Json { id, unknown_fields }) => {
                     self.shown[at] = Shown::Json(id);
                     self.unknown_fields += unknown_fields;
-                    if unknown_fields > 0 && std::mem::take(&mut self.tells_of_unknown_fields[at]) {
+                    if unknown_fields > 0 && std::mem::take(&mut self.warns_of_unknown_fields[at]) {
                         decoder.notices().warn(&unknown_fields_notice(PARTS[at]));
                     }
                 }
                 Ok(Decoded::Miss) => return false,
-                Ok(Decoded::NoSchema) if self.tolerance == Tolerance::Mixed => {}
+                Ok(Decoded::NoSchema) if self.tolerance == ErrorPolicy::Mixed => {}
                 Ok(Decoded::NoSchema) => self.problem = Some(format!("its {part} has no schema id")),
                 // A small serialized long looks like schema id 0, which registries never assign.
-                Err(error) if self.tolerance == Tolerance::Mixed && error.is_not_found() && bytes.starts_with(&[0; 5]) => {}
+                Err(error) if self.tolerance == ErrorPolicy::Mixed && error.is_not_found() && bytes.starts_with(&[0; 5]) => {}
                 Err(error) => self.problem = Some(format!("its {part} cannot be decoded: {error}")),
             }
         }
@@ -102,7 +102,7 @@ impl Decoding {
             let Some(id) = decoder.missing(record.topic, record.headers, bytes) else { continue };
             decoder.fetch(record.topic, id).await;
             if let Err(error) = decoder.decode(record.topic, record.headers, bytes, &mut Vec::new())
-                && is_about_the_registry(&error, id)
+                && is_registry_failure(&error, id)
             {
                 let ToPrint { topic, partition, offset, .. } = record;
                 let text = format!("stopped before offset {offset} of {topic}-{partition}: {error}; --decode never prints the bytes");
@@ -119,7 +119,7 @@ impl Decoding {
         // Id 0 is never assigned, so a working registry responds with "not found".
         let id = SchemaId::Id(0);
         match registry.schema(id, Some(&format!("{topic}-value"))).await {
-            Err(error) if is_about_the_registry(&error, id) && !matches!(error, SerdesError::Registry { status: 403, .. }) => {
+            Err(error) if is_registry_failure(&error, id) && !matches!(error, SerdesError::Registry { status: 403, .. }) => {
                 Err(FormatError::new(format!("stopped before the first record: {error}; --decode never prints the bytes")).into())
             }
             _ => Ok(()),
@@ -160,14 +160,14 @@ impl Decoding {
     /// Returns the current record for printing, with a warning if it could not be decoded.
     pub(crate) fn current<'a>(&'a mut self, session: &mut Session, record: &ToPrint<'a>) -> Result<ToPrint<'a>, FormatError> {
         if let Some(problem) = self.problem.take() {
-            if self.tolerance == Tolerance::Refused {
+            if self.tolerance == ErrorPolicy::Refused {
                 return Err(FormatError::new(problem));
             }
             self.failures += 1;
-            if self.failures <= NAMED {
+            if self.failures <= MAX_REPORTED {
                 let ToPrint { topic, partition, offset, .. } = record;
                 session.warn(format_args!("the record at offset {offset} of {topic}-{partition} is shown as bytes: {problem}"));
-            } else if self.failures == NAMED + 1 {
+            } else if self.failures == MAX_REPORTED + 1 {
                 session.warn("further records that cannot be decoded are only counted");
             }
         }
@@ -181,8 +181,8 @@ impl Decoding {
     }
 
     /// Returns whether a value is left undecoded because it may just be a serialized long.
-    pub(crate) fn takes_for_long(&self, value: &[u8]) -> bool {
-        self.decoders[1].as_ref().is_some_and(|decoder| decoder.takes_for_long(value))
+    pub(crate) fn treats_as_long(&self, value: &[u8]) -> bool {
+        self.decoders[1].as_ref().is_some_and(|decoder| decoder.treats_as_long(value))
     }
 
     /// Returns why the current record is shown as bytes, if that is worth reporting.
@@ -199,14 +199,14 @@ impl Decoding {
     /// Prints the totals of undecodable records (unless each was reported) and of omitted fields.
     pub(crate) fn conclude(&self, session: &mut Session) {
         self.unprinted.notice("the output leaves out").into_iter().for_each(|notice| session.warn(notice));
-        if self.failures > NAMED {
+        if self.failures > MAX_REPORTED {
             session.warn(format_args!("{} records could not be decoded", self.failures));
         }
     }
 }
 
 /// Returns whether a schema lookup failed because of the registry rather than the record.
-fn is_about_the_registry(error: &SerdesError, id: SchemaId) -> bool {
+fn is_registry_failure(error: &SerdesError, id: SchemaId) -> bool {
     match error {
         SerdesError::Record(_) | SerdesError::Schema(_) => false,
         // An unknown id has its own error code, but old registries return a plain 404 for GUIDs.

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_big_endian_and_of_their_size() {
+    fn numbers_are_big_endian_with_fixed_size() {
         assert_eq!(text("integer", b"ABCD"), Ok("1094861636".into()));
         assert_eq!(text("long", b"ABCDEFGH"), Ok("4702394921427289928".into()));
         assert_eq!(text("short", &[0xff, 0xfe]), Ok("-2".into()));
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_and_uuids_have_javas_text() {
+    fn bytes_and_uuids_print_as_in_java() {
         assert_eq!(text("bytes", b"a\\\x00\xff~"), Ok("a\\x5C\\x00\\xFF~".into()));
         assert_eq!(text("uuid", b"1-2-3-4-ABC"), Ok("00000001-0002-0003-0004-000000000abc".into()));
         assert!(text("uuid", b"hello").is_err());

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_matches_no_key() {
+    fn null_key_matches_no_pattern() {
         assert!(!passes(&["--filter-key", ""], [None; 3], None));
         assert!(passes(&["--filter-key", "!"], [None; 3], None));
         assert!(!passes(&["--filter-key", "!"], [None; 3], Some(b"")));
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_matched_is_what_is_printed() {
+    fn filter_matches_the_deserialized_text() {
         let numbers = [Some(Deserializer::Integer), None, None];
         assert!(passes(&["--filter-key", "^258$"], numbers, Some(&[0, 0, 1, 2])));
     }

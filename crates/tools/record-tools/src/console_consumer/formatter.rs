@@ -14,12 +14,12 @@ use columns::Columns;
 pub(super) use columns::named_deserializers;
 
 use ottla_cli::exit::Usage;
-use ottla_cli::terminal::own_bytes;
+use ottla_cli::terminal::trusted_bytes;
 use ottla_wire::common::suggest;
 
 use super::coordinator_records::Kind;
 use super::deserializer::Deserializer;
-use super::look::Look;
+use super::terminal_style::TerminalStyle;
 use crate::record_json;
 use crate::template::{self, Field, Part};
 use crate::to_print::ToPrint;
@@ -134,7 +134,7 @@ impl Formatter {
         let null_header = properties.get("null.literal").map_or(template::NULL_HEADER, String::as_str).as_bytes().to_vec();
         properties.entry("null.literal".to_owned()).or_default();
         // The template comes from the user, so its colour codes may reach the terminal unescaped.
-        let parts = parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(own_bytes(text)) } else { part }).collect();
+        let parts = parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(trusted_bytes(text)) } else { part }).collect();
         let mut columns = Columns::new(&properties, compat, warn)?;
         columns.null_header = null_header;
         Ok(Formatter::Template(parts, columns))
@@ -148,7 +148,7 @@ impl Formatter {
     }
 
     /// Returns whether a tombstone is printed exactly like an empty value.
-    pub(super) fn hides_deletions(&self) -> bool {
+    pub(super) fn hides_tombstones(&self) -> bool {
         let Formatter::Template(parts, columns) = self else { return false };
         let has = |field| parts.contains(&Part::Field(field));
         columns.null_literal.is_empty() && has(Field::Value) && !has(Field::ValueLength) && !has(Field::ValueLengthBytes)
@@ -174,15 +174,15 @@ impl Formatter {
     /// a header's value needs a deserializer, as in Confluent's formatters.
     pub(super) fn show_schemas(&mut self, id_separator: Option<&str>, hides_header_values: bool) {
         if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) = self {
-            columns.id_separator = id_separator.map(|separator| own_bytes(separator.as_bytes()));
+            columns.id_separator = id_separator.map(|separator| trusted_bytes(separator.as_bytes()));
             columns.hides_header_values = hides_header_values && columns.headers_deserializer.is_none();
         }
     }
 
     /// Enables human-readable keys, values and headers. Templates are not affected.
-    pub(super) fn show_to_people(&mut self, has_color: bool) {
+    pub(super) fn enable_pretty_output(&mut self, has_color: bool) {
         if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) = self {
-            columns.look = Some(Look::new(has_color));
+            columns.look = Some(TerminalStyle::new(has_color));
         }
     }
 
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_null_is_deserialized_as_kafka_does_on_request_only() {
+    fn null_literal_is_deserialized_only_in_compat_mode() {
         let integer = ["value.deserializer=org.apache.kafka.common.serialization.IntegerDeserializer"];
         assert_eq!(text(&integer, false), "null\n");
         assert_eq!(text(&integer, true), "1853189228\n");

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 /// The most output that the reader may not have consumed: a 64 KiB pipe plus its own buffer.
-const UNUSED: usize = 128 << 10;
+const MAX_UNREAD_BYTES: usize = 128 << 10;
 
 /// The first offset of each partition in some records.
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
@@ -25,7 +25,7 @@ impl InPipe {
         }
         self.writes.push_back((bytes, offsets));
         self.bytes += bytes;
-        while let Some(oldest) = self.writes.front().map(|(bytes, _)| *bytes).filter(|oldest| self.bytes - oldest >= UNUSED) {
+        while let Some(oldest) = self.writes.front().map(|(bytes, _)| *bytes).filter(|oldest| self.bytes - oldest >= MAX_UNREAD_BYTES) {
             self.writes.pop_front();
             self.bytes -= oldest;
         }

@@ -2,7 +2,7 @@
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use serde_json::Value;
 
 use super::deserializer::Deserializer;

@@ -17,7 +17,7 @@ pub mod formatter;
 mod in_pipe;
 pub(crate) mod key;
 mod latest;
-mod look;
+mod terminal_style;
 pub(crate) mod options;
 mod partitions;
 mod printer;
@@ -54,9 +54,9 @@ use decoding::Decoding;
 use options::{Request, Start};
 use partitions::{Finder, Source};
 use printer::Printer;
-use reading::{End, Reading};
+use reading::{EndReason, ReadLoop};
 use search::Search;
-use stop::{Ending, Stop};
+use stop::{StopReason, Stop};
 use writer::Writer;
 
 pub const TOOL: Tool = Tool {
@@ -67,15 +67,15 @@ pub const TOOL: Tool = Tool {
 };
 
 /// The time limit for committing offsets and leaving the group.
-pub(crate) const CLOSING: Duration = Duration::from_secs(30);
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The close timeout after the user has pressed Ctrl-C.
-pub(crate) const CLOSING_SOON: Duration = Duration::from_millis(1500);
+pub(crate) const QUICK_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Runs the tool. With `confluents`, the default formatter is Confluent's for that format.
 pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<Exit> {
     let (request, decoding, search) = match Request::read(session, options, confluents) {
         Ok(request) => request,
-        Err(error) if session.compat() => return Err(connect::in_kafkas_words(error)),
+        Err(error) if session.compat() => return Err(connect::to_kafka_error(error)),
         Err(error) => return Err(error),
     };
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
@@ -94,20 +94,20 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
         return Box::pin(remote::consume(session, request, bucket, &stop, printer)).await;
     }
     // A bounded read must not wait for a broker indefinitely.
-    let patience = request.timeout.or(request.ends_now().then(|| connect::call_limit(&request.config)));
+    let connect_timeout = request.timeout.or(request.ends_now().then(|| connect::call_limit(&request.config)));
     let connected = tokio::select! {
-        consumer = connect::reach_within::<Consumer>(session, &request.config, patience) => consumer,
-        ending = stop.wait() => return conclude(session, request.systest_events, 0, End::Stopped(ending)),
+        consumer = connect::connect_within::<Consumer>(session, &request.config, connect_timeout) => consumer,
+        ending = stop.wait() => return conclude(session, request.systest_events, 0, EndReason::Stopped(ending)),
     };
     let consumer = match connected.map_err(connect::unwrapped) {
         Ok(consumer) => consumer,
-        Err(error) => return unreached(session, request.systest_events, error),
+        Err(error) => return exit_unreachable(session, request.systest_events, error),
     };
     let finder = match Finder::new(&request.source, request.partitions.clone(), request.config.boolean("exclude.internal.topics")) {
         Ok(finder) => finder.creating(creates_topic(session, &request.config)),
         // Kafka's tool learns of an illegal name only when it reads.
         Err(error) if session.compat() && matches!(&request.source, Source::Topics(topics) if !topics[0].trim().is_empty()) => {
-            return conclude(session, request.systest_events, 0, End::Failed(error));
+            return conclude(session, request.systest_events, 0, EndReason::Failed(error));
         }
         Err(error) => return Err(error),
     };
@@ -116,7 +116,7 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
     if !(request.by_group && session.compat()) {
         let created = tokio::select! {
             created = waiting::for_topic(session, request, &consumer, &finder) => created,
-            ending = stop.wait() => Err(End::Stopped(ending)),
+            ending = stop.wait() => Err(EndReason::Stopped(ending)),
         };
         match created {
             Ok(false) => {}
@@ -127,11 +127,11 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
             Err(end) => return conclude(session, request.systest_events, 0, end),
         }
     }
-    let _printing = session.tell_of_lost_brokers(consumer.cluster());
+    let _printing = session.report_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
-    let mut reading = Reading::new(session, request, start, (&consumer, &finder), &stop, decoding, search);
+    let mut reading = ReadLoop::new(session, request, start, (&consumer, &finder), &stop, decoding, search);
     let mut end = reading.run(session, &mut writer).await;
-    if matches!(end, End::Stopped(Ending::Signal(130))) && session.terminals.stderr {
+    if matches!(end, EndReason::Stopped(StopReason::Signal(130))) && session.terminals.stderr {
         // The terminal has printed ^C at the cursor. The next message should start on a new line.
         let _ = writeln!(session.err);
     }
@@ -141,19 +141,19 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
         () = stop.wait_for_second_signal() => false,
     };
     // If the output was closed, it is not known which records its reader has seen.
-    if printed && !matches!(end, End::Stopped(Ending::HangUp)) {
+    if printed && !matches!(end, EndReason::Stopped(StopReason::HangUp)) {
         reading.report_at_end(session, &end).await;
     }
     let count = reading.finish(session, printed, &end);
     let hurry = async {
         stop.wait().await;
-        tokio::time::sleep(CLOSING_SOON).await;
+        tokio::time::sleep(QUICK_CLOSE_TIMEOUT).await;
     };
     let committed = tokio::select! {
-        closed = consumer.close(CLOSING) => closed.map_err(|error| error.to_string()),
-        () = hurry => Err(format!("no answer within {} ms", CLOSING_SOON.as_millis())),
+        closed = consumer.close(CLOSE_TIMEOUT) => closed.map_err(|error| error.to_string()),
+        () = hurry => Err(format!("no answer within {} ms", QUICK_CLOSE_TIMEOUT.as_millis())),
         () = stop.wait_for_second_signal() => {
-            end = End::Stopped(Ending::Again);
+            end = EndReason::Stopped(StopReason::SecondSignal);
             Ok(())
         }
     };
@@ -165,17 +165,17 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
 }
 
 /// Waits for the writer. Returns why reading ended, or the write error if there was one.
-async fn close_output(session: &mut Session, writer: Writer, stop: &Stop, mut end: End) -> End {
+async fn close_output(session: &mut Session, writer: Writer, stop: &Stop, mut end: EndReason) -> EndReason {
     tokio::select! {
         (out, result) = writer.finish() => {
             session.out = out;
             match result {
                 Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => end = End::Stopped(Ending::HangUp),
-                Err(error) => end = End::Failed(anyhow::Error::from(error).context("cannot write to standard output")),
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => end = EndReason::Stopped(StopReason::HangUp),
+                Err(error) => end = EndReason::Failed(anyhow::Error::from(error).context("cannot write to standard output")),
             }
         }
-        () = stop.wait_for_second_signal() => end = End::Stopped(Ending::Again),
+        () = stop.wait_for_second_signal() => end = EndReason::Stopped(StopReason::SecondSignal),
     }
     end
 }
@@ -193,39 +193,39 @@ pub(crate) fn creates_topic(session: &Session, config: &ClientConfig) -> bool {
 }
 
 /// Exits after no broker was reachable. Kafka's tool fails only if it cannot create its client.
-pub(crate) fn unreached(session: &mut Session, systest_events: bool, error: anyhow::Error) -> anyhow::Result<Exit> {
+pub(crate) fn exit_unreachable(session: &mut Session, systest_events: bool, error: anyhow::Error) -> anyhow::Result<Exit> {
     if !session.compat() || connect::is_unresolvable(&error) {
         return Err(error);
     }
-    conclude(session, systest_events, 0, End::Failed(error))
+    conclude(session, systest_events, 0, EndReason::Failed(error))
 }
 
 /// Prints the closing messages and returns the exit code.
-pub(crate) fn conclude(session: &mut Session, systest_events: bool, count: u64, end: End) -> anyhow::Result<Exit> {
+pub(crate) fn conclude(session: &mut Session, systest_events: bool, count: u64, end: EndReason) -> anyhow::Result<Exit> {
     let compat = session.compat();
-    if compat && matches!(end, End::Idle) {
+    if compat && matches!(end, EndReason::Idle) {
         // Scripts detect the expiry of --timeout-ms by this exception in the output.
         session
             .report(&Failure::new("Error processing message, terminating consumer process").with_code(ErrorCode::RequestTimedOut).into());
     }
     // If nothing was read, the error message is enough.
-    let failed_at_once = matches!(end, End::Failed(_)) && count == 0;
+    let failed_at_once = matches!(end, EndReason::Failed(_)) && count == 0;
     if !session.has_quiet_flag() && (compat || !failed_at_once) {
         // Standard error may be closed, so an error here is ignored.
         let _ = writeln!(session.err, "Processed a total of {count} messages");
     }
-    if systest_events && !matches!(end, End::Stopped(Ending::HangUp | Ending::Again)) {
+    if systest_events && !matches!(end, EndReason::Stopped(StopReason::HangUp | StopReason::SecondSignal)) {
         writeln!(session.out, "shutdown_complete")?;
     }
     match end {
-        End::Done | End::Idle | End::Stopped(Ending::HangUp | Ending::No) => Ok(Exit::SUCCESS),
-        End::Stopped(Ending::Signal(code)) if compat => Ok(Exit(code)),
-        End::Stopped(_) => Ok(Exit::INTERRUPTED),
+        EndReason::Done | EndReason::Idle | EndReason::Stopped(StopReason::HangUp | StopReason::No) => Ok(Exit::SUCCESS),
+        EndReason::Stopped(StopReason::Signal(code)) if compat => Ok(Exit(code)),
+        EndReason::Stopped(_) => Ok(Exit::INTERRUPTED),
         // Kafka's tool treats every error that stops it from reading as the end of its work.
-        End::Failed(error) if compat && !error.is::<formatter::FormatError>() => {
+        EndReason::Failed(error) if compat && !error.is::<formatter::FormatError>() => {
             session.report(&error);
             Ok(Exit::SUCCESS)
         }
-        End::Failed(error) => Err(error),
+        EndReason::Failed(error) => Err(error),
     }
 }

@@ -20,7 +20,7 @@ use ottla_wire::internal::Collect;
 use super::decoding::Decoding;
 use super::filter::{self, Filter};
 use super::formatter::{self, Formatter};
-use super::partitions::{Choice, Source};
+use super::partitions::{PartitionChoice, Source};
 use super::printing::{either, pairs, read_printing};
 use super::ranges::{self, OffsetRange};
 use super::search::{self, Search};
@@ -139,7 +139,7 @@ pub(super) struct Request {
     /// The tiered storage bucket to read instead of brokers.
     pub(super) remote: Option<Remote>,
     pub(super) topic_id: Option<Uuid>,
-    pub(super) partitions: Choice,
+    pub(super) partitions: PartitionChoice,
     pub(super) by_group: bool,
     pub(super) start: Start,
     /// Milliseconds since 1970. Only records before this time are printed.
@@ -267,11 +267,11 @@ impl Request {
         // The bytes of a key with a schema begin with an id, which differs from version to version.
         let has_schema = options.has("key-schema") || (confluents.is_some() && formatter.deserializers()[0].is_none());
         let partitions = match (listed, &search.key) {
-            (Some(listed), _) => Choice::Listed(listed),
+            (Some(listed), _) => PartitionChoice::Listed(listed),
             (None, Some(key)) if !(by_group || has_schema || options.has("all-partitions") || latest_limit.is_some()) => {
-                Choice::OfKey(key.bytes.clone())
+                PartitionChoice::OfKey(key.bytes.clone())
             }
-            (None, _) => Choice::All,
+            (None, _) => PartitionChoice::All,
         };
         let is_watched = session.terminals.stdout && !session.compat() && !session.quiet();
         let is_as_asked = ["decode", "formatter", "select"].iter().any(|flag| options.has(flag)) || formatter.deserializers()[1].is_some();

@@ -17,11 +17,11 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 /// How long requests to the other leaders wait for one leader that does not answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The partitions to read, as found in the metadata.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Found {
+pub(super) struct FoundPartitions {
     pub(super) all: BTreeSet<TopicPartition>,
     /// The partitions that have no leader at the moment.
     pub(super) leaderless: BTreeSet<TopicPartition>,
@@ -41,25 +41,25 @@ pub(super) enum Source {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Choice {
+pub(super) enum PartitionChoice {
     All,
     Listed(Vec<RangeInclusive<i32>>),
     /// The partition that the Java producer's partitioner chooses for this key.
     OfKey(Vec<u8>),
 }
 
-impl Choice {
+impl PartitionChoice {
     fn takes(&self, partition: i32, count: usize) -> bool {
         match self {
-            Choice::All => true,
-            Choice::Listed(listed) => listed.iter().any(|range| range.contains(&partition)),
-            Choice::OfKey(key) => partition_for_key(key, count) == partition,
+            PartitionChoice::All => true,
+            PartitionChoice::Listed(listed) => listed.iter().any(|range| range.contains(&partition)),
+            PartitionChoice::OfKey(key) => partition_for_key(key, count) == partition,
         }
     }
 
     /// Returns a requested partition that does not exist in a topic with `count` partitions.
     fn beyond(&self, count: usize) -> Option<i32> {
-        let Choice::Listed(listed) = self else { return None };
+        let PartitionChoice::Listed(listed) = self else { return None };
         listed.iter().map(|range| *range.end()).find(|last| usize::try_from(*last).ok().is_none_or(|last| last >= count))
     }
 }
@@ -68,13 +68,13 @@ impl Choice {
 pub(super) struct Finder {
     topics: Vec<String>,
     pattern: Option<Pattern>,
-    choice: Choice,
+    choice: PartitionChoice,
     exclude_internal: bool,
     auto_create: AutoCreate,
 }
 
 impl Finder {
-    pub(super) fn new(source: &Source, choice: Choice, exclude_internal: bool) -> anyhow::Result<Finder> {
+    pub(super) fn new(source: &Source, choice: PartitionChoice, exclude_internal: bool) -> anyhow::Result<Finder> {
         let (topics, pattern) = match source {
             Source::Topics(topics) => {
                 for topic in topics {
@@ -110,10 +110,10 @@ impl Finder {
     }
 
     /// Returns the current partitions, or `None` if a topic does not exist.
-    pub(super) async fn find(&self, consumer: &Consumer) -> Result<Option<Found>, ClientError> {
+    pub(super) async fn find(&self, consumer: &Consumer) -> Result<Option<FoundPartitions>, ClientError> {
         let asked = if self.topics.is_empty() { Topics::All } else { Topics::Named(&self.topics) };
         let response = consumer.cluster().refresh(asked, self.auto_create).await?;
-        let mut found = Found::default();
+        let mut found = FoundPartitions::default();
         for topic in response.topics {
             let Some(name) = topic.name else { continue };
             match &self.pattern {
@@ -182,7 +182,7 @@ pub(super) async fn offsets<'a>(
 ) -> Result<Offsets, ClientError> {
     let specs = partitions.into_iter().map(|partition| (partition.clone(), place)).collect_map();
     let mut offsets = Offsets::default();
-    for (partition, listed) in consumer.available_offsets(&specs, PATIENCE).await {
+    for (partition, listed) in consumer.available_offsets(&specs, LEADER_TIMEOUT).await {
         match listed {
             Ok(listed) => _ = offsets.known.insert(partition, listed.offset),
             Err(error) if error.recovery().is_retriable() || matches!(error, ClientError::TimedOut { .. }) => {

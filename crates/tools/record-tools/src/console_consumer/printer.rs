@@ -11,18 +11,18 @@ use super::decoding::Decoding;
 use super::formatter::FormatError;
 use super::options::{Request, Start};
 use super::progress::Progress;
-use super::reading::{End, explained};
+use super::reading::{EndReason, explained};
 use super::search::Search;
-use super::stop::{Ending, Stop};
+use super::stop::{StopReason, Stop};
 use super::transactions::Transactions;
 use super::writer::Writer;
 use crate::readable;
 use crate::to_print::{Shown, ToPrint};
 
 /// The size at which the buffer is passed to the writer, even if more records are available.
-const BUFFER: usize = 256 << 10;
+const FLUSH_BYTES: usize = 256 << 10;
 /// How long a search buffers its matches, to batch the writes.
-const HELD: Duration = Duration::from_millis(100);
+const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Printer<'a> {
     request: &'a Request,
@@ -39,7 +39,7 @@ pub(super) struct Printer<'a> {
     /// Formatted records that the writer does not have yet.
     pub(super) buffer: Vec<u8>,
     /// Whether the user was warned that the template prints tombstones like empty values.
-    knows_of_deletions: bool,
+    warned_of_tombstones: bool,
     /// Whether to say how to decode the next value that seems to have a schema.
     hints_at_schemas: bool,
     handed_over: Instant,
@@ -65,8 +65,8 @@ impl<'a> Printer<'a> {
             transactions: Transactions::default(),
             times: from..request.to.or(request.latest_before).unwrap_or(i64::MAX),
             first_offset: if let Start::AtLeast(first) = request.start { first } else { i64::MIN },
-            buffer: Vec::with_capacity(2 * BUFFER),
-            knows_of_deletions: session.quiet() || !request.formatter.hides_deletions(),
+            buffer: Vec::with_capacity(2 * FLUSH_BYTES),
+            warned_of_tombstones: session.quiet() || !request.formatter.hides_tombstones(),
             hints_at_schemas: request.hints_at_schemas,
             handed_over: Instant::now(),
         }
@@ -74,14 +74,14 @@ impl<'a> Printer<'a> {
 
     /// Returns whether the writer should get the formatted records now, although more are coming.
     pub(super) fn is_due(&self) -> bool {
-        self.buffer.len() >= BUFFER || (self.request.is_search && self.handed_over.elapsed() >= HELD)
+        self.buffer.len() >= FLUSH_BYTES || (self.request.is_search && self.handed_over.elapsed() >= FLUSH_INTERVAL)
     }
 
     /// Formats records that were read without a group, and waits for their schemas.
-    pub(super) async fn print_all(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), End> {
+    pub(super) async fn print_all(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), EndReason> {
         for record in records {
             if self.is_enough() {
-                return Err(End::Done);
+                return Err(EndReason::Done);
             }
             let record = ToPrint::from(record);
             while !self.print_one(session, &record)? {
@@ -91,12 +91,12 @@ impl<'a> Printer<'a> {
         Ok(())
     }
 
-    pub(super) async fn fetch_schemas(&mut self, record: &ToPrint<'_>) -> Result<(), End> {
+    pub(super) async fn fetch_schemas(&mut self, record: &ToPrint<'_>) -> Result<(), EndReason> {
         let stop = self.stop;
         for decoding in [&mut self.search.decoding, &mut self.decoding].into_iter().flatten() {
             tokio::select! {
                 fetched = decoding.fetch(record) => fetched?,
-                ending = stop.wait() => return Err(End::Stopped(ending)),
+                ending = stop.wait() => return Err(EndReason::Stopped(ending)),
             }
         }
         Ok(())
@@ -108,7 +108,7 @@ impl<'a> Printer<'a> {
 
     /// Formats a record if it is in the requested time range and passes the filter. Returns false,
     /// and does nothing, if its schemas have to be fetched first.
-    pub(super) fn print_one(&mut self, session: &mut Session, record: &ToPrint<'_>) -> Result<bool, End> {
+    pub(super) fn print_one(&mut self, session: &mut Session, record: &ToPrint<'_>) -> Result<bool, EndReason> {
         // A record without a timestamp is in every time range.
         if record.offset < self.first_offset || (record.timestamp >= 0 && !self.times.contains(&record.timestamp)) {
             return Ok(true);
@@ -118,7 +118,7 @@ impl<'a> Printer<'a> {
         let selected = self.search.selected();
         let written = match (is_found, &mut self.decoding) {
             (Ok(false), _) => Ok(false),
-            (Err(_), _) if self.stop.now() != Ending::No => return Err(End::Stopped(self.stop.now())),
+            (Err(_), _) if self.stop.now() != StopReason::No => return Err(EndReason::Stopped(self.stop.now())),
             (Err(error), _) => Err(error),
             (Ok(true), None) => write_if_wanted(self.request, record, selected, &mut self.buffer),
             (Ok(true), Some(decoding)) => {
@@ -138,11 +138,11 @@ impl<'a> Printer<'a> {
         if matches!(written, Ok(false)) {
             return Ok(true);
         }
-        if record.value.is_none() && !std::mem::replace(&mut self.knows_of_deletions, true) {
+        if record.value.is_none() && !std::mem::replace(&mut self.warned_of_tombstones, true) {
             self.progress.hide();
             session.warn("a deletion is printed like an empty value; --formatter-property null.literal=NULL tells them apart");
         }
-        let stays_bytes = |value| self.decoding.as_ref().is_none_or(|decoding| decoding.takes_for_long(value));
+        let stays_bytes = |value| self.decoding.as_ref().is_none_or(|decoding| decoding.treats_as_long(value));
         if self.hints_at_schemas && record.value.is_some_and(|value| readable::may_have_schema_id(value) && stays_bytes(value)) {
             self.hints_at_schemas = false;
             self.progress.hide();
@@ -162,7 +162,7 @@ impl<'a> Printer<'a> {
             self.buffer.truncate(start);
         }
         if !self.request.skip_errors {
-            return Err(End::Failed(explained(record, error)));
+            return Err(EndReason::Failed(explained(record, error)));
         }
         self.progress.hide();
         session.warn(format_args!("skipped: {}", ottla_cli::exit::one_line(&explained(record, error))));
@@ -170,7 +170,7 @@ impl<'a> Printer<'a> {
     }
 
     /// Passes the formatted records to the writer.
-    pub(super) async fn hand_over(&mut self, writer: &mut Writer) -> Result<(), End> {
+    pub(super) async fn hand_over(&mut self, writer: &mut Writer) -> Result<(), EndReason> {
         let stop = self.stop;
         self.handed_over = Instant::now();
         let must_wait = self.progress.make_room(&self.buffer);
@@ -179,8 +179,8 @@ impl<'a> Printer<'a> {
             if must_wait { writer.drain().await } else { Ok(()) }
         };
         tokio::select! {
-            sent = sending => sent.map_err(|_| End::Stopped(Ending::HangUp)),
-            ending = stop.wait() => Err(End::Stopped(ending)),
+            sent = sending => sent.map_err(|_| EndReason::Stopped(StopReason::HangUp)),
+            ending = stop.wait() => Err(EndReason::Stopped(ending)),
         }
     }
 
@@ -190,11 +190,11 @@ impl<'a> Printer<'a> {
     }
 
     /// Removes the progress line, and returns the actual reason why reading ended.
-    pub(super) fn ended(&mut self, end: End) -> End {
+    pub(super) fn ended(&mut self, end: EndReason) -> EndReason {
         self.progress.hide();
         match (end, self.stop.now()) {
             // A signal has interrupted a filter.
-            (End::Failed(error), signal @ Ending::Signal(_)) if self.request.is_search && error.is::<FormatError>() => End::Stopped(signal),
+            (EndReason::Failed(error), signal @ StopReason::Signal(_)) if self.request.is_search && error.is::<FormatError>() => EndReason::Stopped(signal),
             (end, _) => end,
         }
     }

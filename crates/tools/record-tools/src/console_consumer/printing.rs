@@ -85,7 +85,7 @@ pub(crate) fn read_printing(
     let mut decoding = decodings.printed;
     search.decoding = decodings.searched;
     if session.terminals.stdout && session.format() == Format::Table && !session.compat() {
-        formatter.show_to_people(session.color());
+        formatter.enable_pretty_output(session.color());
     }
     if let Some(decoding) = decoding.as_mut().filter(|_| skips_errors) {
         decoding.skip_errors();

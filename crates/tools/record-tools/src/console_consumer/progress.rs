@@ -11,7 +11,7 @@ use ottla_cli::terminal;
 use tokio::time::Instant;
 
 /// The minimum interval between redraws of the progress line.
-const EVERY: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// The progress line appears only after this time. Before that, the program that reads the records
 /// may print something, which would scroll an old copy of the line up.
 const SHOWN_AFTER: Duration = Duration::from_millis(1500);
@@ -96,7 +96,7 @@ impl Progress {
         }
         self.records += records;
         self.bytes += bytes;
-        if self.shown.elapsed() < EVERY || self.started.elapsed() < SHOWN_AFTER || self.is_within_line {
+        if self.shown.elapsed() < REDRAW_INTERVAL || self.started.elapsed() < SHOWN_AFTER || self.is_within_line {
             return;
         }
         self.shown = Instant::now();

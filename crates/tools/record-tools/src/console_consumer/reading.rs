@@ -29,53 +29,53 @@ use super::formatter::FormatError;
 use super::in_pipe::InPipe;
 use super::latest::Latest;
 use super::options::{Request, Start};
-use super::partitions::{self, Choice, Finder};
+use super::partitions::{self, PartitionChoice, Finder};
 use super::printer::Printer;
 use super::search::Search;
-use super::stop::{Ending, Stop};
+use super::stop::{StopReason, Stop};
 use super::waiting::IdleMember;
 use super::writer::Writer;
 use crate::to_print::{AS_BYTES, ToPrint};
 
-pub(crate) enum End {
+pub(crate) enum EndReason {
     /// All requested records were formatted.
     Done,
     /// No record arrived within `--timeout-ms`.
     Idle,
-    Stopped(Ending),
+    Stopped(StopReason),
     Failed(anyhow::Error),
 }
 
-impl From<anyhow::Error> for End {
-    fn from(error: anyhow::Error) -> End {
-        End::Failed(error)
+impl From<anyhow::Error> for EndReason {
+    fn from(error: anyhow::Error) -> EndReason {
+        EndReason::Failed(error)
     }
 }
 
-impl From<ClientError> for End {
-    fn from(error: ClientError) -> End {
-        End::Failed(error.into())
+impl From<ClientError> for EndReason {
+    fn from(error: ClientError) -> EndReason {
+        EndReason::Failed(error.into())
     }
 }
 
-impl From<ConsumerError> for End {
-    fn from(error: ConsumerError) -> End {
-        End::Failed(connect::unwrapped(error))
+impl From<ConsumerError> for EndReason {
+    fn from(error: ConsumerError) -> EndReason {
+        EndReason::Failed(connect::unwrapped(error))
     }
 }
 
 /// The result of processing the borrowed records of one poll.
 #[derive(Default)]
-struct Lent {
+struct PollOutcome {
     /// Partitions that were read up to their end.
     reached: Vec<TopicPartition>,
     /// The first record whose schema is not known yet, and all after it.
     waiting: Vec<ConsumerRecord>,
-    end: Option<End>,
+    end: Option<EndReason>,
 }
 
 /// The state of reading, from the first poll to the end.
-pub(super) struct Reading<'a> {
+pub(super) struct ReadLoop<'a> {
     request: &'a Request,
     /// The requested start position, unless the topic was created after the tool started.
     start: Start,
@@ -94,11 +94,11 @@ pub(super) struct Reading<'a> {
     /// If reading stops at the ends of the partitions, their end offsets as far as they are known.
     ends: Option<BTreeMap<TopicPartition, i64>>,
     /// Partitions whose end is not known yet.
-    endless: BTreeSet<TopicPartition>,
+    unknown_ends: BTreeSet<TopicPartition>,
     /// Partitions that were read up to their end.
     reached: BTreeSet<TopicPartition>,
     /// How many checks in a row found that this member of the group has no partition.
-    looks_without_partition: u32,
+    unassigned_checks: u32,
     idle_member: Option<IdleMember>,
     began: Instant,
     /// When the leaders were last asked for the ends of partitions.
@@ -107,7 +107,7 @@ pub(super) struct Reading<'a> {
     discovered: Instant,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> ReadLoop<'a> {
     pub(super) fn new(
         session: &Session,
         request: &'a Request,
@@ -116,12 +116,12 @@ impl<'a> Reading<'a> {
         stop: &'a Stop,
         decoding: Option<Box<Decoding>>,
         search: Search,
-    ) -> Reading<'a> {
+    ) -> ReadLoop<'a> {
         let now = Instant::now();
         let watches = request.by_group && session.terminals.stderr && !session.compat() && !session.quiet();
         // A key with a schema can only be compared after decoding, which happens when it is printed.
         let only_key = search.key.as_ref().filter(|_| search.decoding.is_none()).map(|key| key.bytes.clone());
-        Reading {
+        ReadLoop {
             request,
             start,
             compat: session.compat(),
@@ -135,9 +135,9 @@ impl<'a> Reading<'a> {
             unwritten: BTreeMap::new(),
             in_pipe: InPipe::default(),
             ends: None,
-            endless: BTreeSet::new(),
+            unknown_ends: BTreeSet::new(),
             reached: BTreeSet::new(),
-            looks_without_partition: 0,
+            unassigned_checks: 0,
             idle_member: watches.then(IdleMember::default),
             began: now,
             asked: now,
@@ -148,18 +148,18 @@ impl<'a> Reading<'a> {
 
     /// Reads until there is a reason to end, and returns that reason. Afterwards the buffer may
     /// still contain formatted records.
-    pub(super) async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> End {
+    pub(super) async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> EndReason {
         let Err(end) = self.try_run(session, writer).await;
         // After an incomplete read, any value that `--latest` has collected may be outdated.
         let end = match (end, self.latest.take()) {
-            (End::Done, Some(latest)) => self.print_latest(session, writer, latest).await.err().unwrap_or(End::Done),
-            (End::Idle, Some(_)) => End::Failed(Failure::new("timed out before the end of the topic").advise("raise --timeout-ms").into()),
+            (EndReason::Done, Some(latest)) => self.print_latest(session, writer, latest).await.err().unwrap_or(EndReason::Done),
+            (EndReason::Idle, Some(_)) => EndReason::Failed(Failure::new("timed out before the end of the topic").advise("raise --timeout-ms").into()),
             (end, _) => end,
         };
         self.printer.ended(end)
     }
 
-    async fn print_latest(&mut self, session: &mut Session, writer: &mut Writer, latest: Latest) -> Result<(), End> {
+    async fn print_latest(&mut self, session: &mut Session, writer: &mut Writer, latest: Latest) -> Result<(), EndReason> {
         self.printer.progress.hide();
         for record in latest.finish(session) {
             self.printer.print_all(session, &[record]).await?;
@@ -176,7 +176,7 @@ impl<'a> Reading<'a> {
         self.printer.search.conclude(session);
         let began_at_end = self.began_at_end();
         if let Some(key) = self.printer.search.key.as_mut().filter(|_| is_complete) {
-            let is_hashed = matches!(self.request.partitions, Choice::OfKey(_));
+            let is_hashed = matches!(self.request.partitions, PartitionChoice::OfKey(_));
             let hashed = is_hashed.then(|| partitions::named(&self.consumer.assignment().into_iter().collect_set()));
             key.not_found(hashed.as_deref(), began_at_end).into_iter().for_each(|notice| session.warn(notice));
         }
@@ -187,32 +187,32 @@ impl<'a> Reading<'a> {
     }
 
     /// Returns whether an interactive search of old records is still running without any match.
-    fn owes_explanation(&self) -> bool {
+    fn needs_search_hint(&self) -> bool {
         let is_watched = self.request.is_search && self.printer.progress.is_wanted() && !self.request.by_group && self.latest.is_none();
         is_watched && !self.has_explained && self.printer.count == 0 && self.ends.is_none() && !self.began_at_end()
     }
 
-    async fn try_run(&mut self, session: &mut Session, writer: &mut Writer) -> Result<Infallible, End> {
+    async fn try_run(&mut self, session: &mut Session, writer: &mut Writer) -> Result<Infallible, EndReason> {
         let stop = self.stop;
         tokio::select! {
             started = self.begin(session) => started?,
-            ending = stop.wait() => return Err(End::Stopped(ending)),
+            ending = stop.wait() => return Err(EndReason::Stopped(ending)),
         }
         self.idle_since = Instant::now();
         loop {
             if self.printer.is_enough() {
-                return Err(End::Done);
+                return Err(EndReason::Done);
             }
             match self.stop.now() {
-                Ending::No => {}
-                ending => return Err(End::Stopped(ending)),
+                StopReason::No => {}
+                ending => return Err(EndReason::Stopped(ending)),
             }
             self.report_resets(session).await;
             if !self.poll(session, Duration::ZERO).await? {
                 self.printer.hand_over(writer).await?;
                 tokio::select! {
                     looked = self.look(session) => looked?,
-                    ending = stop.wait() => return Err(End::Stopped(ending)),
+                    ending = stop.wait() => return Err(EndReason::Stopped(ending)),
                 }
                 let wait = self.longest_wait()?;
                 if !self.poll(session, wait).await? {
@@ -233,30 +233,30 @@ impl<'a> Reading<'a> {
 
     /// Waits for records and formats them. Returns whether there were any. The future must not be
     /// dropped, because it may hold records while it waits for their schema.
-    async fn poll(&mut self, session: &mut Session, wait: Duration) -> Result<bool, End> {
+    async fn poll(&mut self, session: &mut Session, wait: Duration) -> Result<bool, EndReason> {
         let (consumer, stop) = (self.consumer, self.stop);
         if self.request.by_group {
             let records = tokio::select! {
                 biased;
                 records = consumer.poll(wait) => records?,
-                ending = stop.wait() => return Err(End::Stopped(ending)),
+                ending = stop.wait() => return Err(EndReason::Stopped(ending)),
             };
             self.take(session, &records).await?;
             return Ok(!records.is_empty());
         }
         // Without a group there is no need to seek back, so records are borrowed, not copied.
         let (count_before, bytes_before) = (self.printer.count, self.printer.buffer.len());
-        let mut lent = Lent::default();
+        let mut lent = PollOutcome::default();
         let visiting = async {
             match self.latest {
-                Some(_) => consumer.poll_visit(wait, |record| self.take_lent::<true>(session, record, &mut lent)).await,
-                None => consumer.poll_visit(wait, |record| self.take_lent::<false>(session, record, &mut lent)).await,
+                Some(_) => consumer.poll_visit(wait, |record| self.take_borrowed::<true>(session, record, &mut lent)).await,
+                None => consumer.poll_visit(wait, |record| self.take_borrowed::<false>(session, record, &mut lent)).await,
             }
         };
         let found = tokio::select! {
             biased;
             count = visiting => count? > 0,
-            ending = stop.wait() => return Err(End::Stopped(ending)),
+            ending = stop.wait() => return Err(EndReason::Stopped(ending)),
         };
         if let Err(end) = self.printer.print_all(session, &lent.waiting).await {
             lent.end = Some(end);
@@ -274,12 +274,12 @@ impl<'a> Reading<'a> {
     }
 
     /// Formats a record, or with `LATEST` collects it, unless it is after the end of its partition.
-    fn take_lent<const LATEST: bool>(&mut self, session: &mut Session, lent: &LentRecord<'_>, outcome: &mut Lent) {
+    fn take_borrowed<const LATEST: bool>(&mut self, session: &mut Session, lent: &LentRecord<'_>, outcome: &mut PollOutcome) {
         if outcome.end.is_some() {
             return;
         }
         if self.printer.is_enough() {
-            outcome.end = Some(End::Done);
+            outcome.end = Some(EndReason::Done);
             return;
         }
         let LentRecord { topic_partition, record, .. } = lent;
@@ -315,7 +315,7 @@ impl<'a> Reading<'a> {
         if LATEST {
             self.printer.progress.scan();
             if let Some(latest) = self.latest.as_mut().filter(|_| self.request.latest_before.is_none_or(|to| record.timestamp < to)) {
-                outcome.end = latest.add(topic_partition, &to_print).err().map(End::Failed);
+                outcome.end = latest.add(topic_partition, &to_print).err().map(EndReason::Failed);
             }
             return;
         }
@@ -328,25 +328,25 @@ impl<'a> Reading<'a> {
     }
 
     /// Waits until the writer has written everything that it was given.
-    async fn written(&mut self, writer: &mut Writer, bytes: usize) -> Result<(), End> {
+    async fn written(&mut self, writer: &mut Writer, bytes: usize) -> Result<(), EndReason> {
         let stop = self.stop;
         tokio::select! {
-            drained = writer.drain() => drained.map_err(|_| End::Stopped(Ending::HangUp))?,
-            ending = stop.wait() => return Err(End::Stopped(ending)),
+            drained = writer.drain() => drained.map_err(|_| EndReason::Stopped(StopReason::HangUp))?,
+            ending = stop.wait() => return Err(EndReason::Stopped(ending)),
         }
         self.in_pipe.add(bytes, std::mem::take(&mut self.unwritten));
         Ok(())
     }
 
     /// Sets the positions at which the group resumes. Returns the number of printed records.
-    pub(super) fn finish(mut self, session: &mut Session, printed: bool, end: &End) -> u64 {
+    pub(super) fn finish(mut self, session: &mut Session, printed: bool, end: &EndReason) -> u64 {
         if let Some(decoding) = &self.printer.decoding {
             decoding.conclude(session);
         }
-        self.explain_search(session, !matches!(end, End::Failed(_)));
+        self.explain_search(session, !matches!(end, EndReason::Failed(_)));
         // Ctrl-C also ends the reader of a pipe, but then the user has seen the records.
-        let is_signalled = matches!(self.stop.now(), Ending::Signal(_) | Ending::Again);
-        let is_closed = (!printed || matches!(end, End::Stopped(Ending::HangUp))) && !is_signalled;
+        let is_signalled = matches!(self.stop.now(), StopReason::Signal(_) | StopReason::SecondSignal);
+        let is_closed = (!printed || matches!(end, EndReason::Stopped(StopReason::HangUp))) && !is_signalled;
         let is_unused = is_closed && !session.terminals.stdout && !self.compat;
         let mut again = if printed && !is_unused { BTreeMap::new() } else { self.unwritten };
         if is_unused {

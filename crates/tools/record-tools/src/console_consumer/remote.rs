@@ -18,18 +18,18 @@ use ottla_wire::internal::SharedSort;
 
 use super::options::{Request, Start};
 use super::printer::Printer;
-use super::reading::End;
+use super::reading::EndReason;
 use super::stop::Stop;
-use super::tail::{FURTHER, Sieve};
+use super::tail::{GROWTH_FACTOR, TailFilter};
 use super::writer::Writer;
 use super::{close_output, conclude};
 use crate::remote_options::{Remote, explained};
 use crate::to_print::ToPrint;
 use cursor::{Cursor, Run};
 
-impl From<RemoteError> for End {
-    fn from(error: RemoteError) -> End {
-        End::Failed(explained(error))
+impl From<RemoteError> for EndReason {
+    fn from(error: RemoteError) -> EndReason {
+        EndReason::Failed(explained(error))
     }
 }
 
@@ -42,8 +42,8 @@ pub(super) async fn consume(
 ) -> anyhow::Result<Exit> {
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
     let end = tokio::select! {
-        result = read(session, request, remote, &mut printer, &mut writer) => result.err().unwrap_or(End::Done),
-        ending = stop.wait() => End::Stopped(ending),
+        result = read(session, request, remote, &mut printer, &mut writer) => result.err().unwrap_or(EndReason::Done),
+        ending = stop.wait() => EndReason::Stopped(ending),
     };
     let end = printer.ended(end);
     tokio::select! {
@@ -54,12 +54,12 @@ pub(super) async fn consume(
         decoding.conclude(session);
     }
     printer.search.conclude(session);
-    if let Some(notice) = printer.search.key.as_mut().filter(|_| matches!(end, End::Done)).and_then(|key| key.not_found(None, false)) {
+    if let Some(notice) = printer.search.key.as_mut().filter(|_| matches!(end, EndReason::Done)).and_then(|key| key.not_found(None, false)) {
         session.warn(notice);
     }
     match close_output(session, writer, stop, end).await {
         // Kafka's tool has no such flag, so the compatible mode must not turn this into a success.
-        End::Failed(error) if session.compat() => Err(error),
+        EndReason::Failed(error) if session.compat() => Err(error),
         end => conclude(session, request.systest_events, printer.count, end),
     }
 }
@@ -70,7 +70,7 @@ async fn read(
     remote: &Remote,
     printer: &mut Printer<'_>,
     writer: &mut Writer,
-) -> Result<(), End> {
+) -> Result<(), EndReason> {
     let storage = remote.open(session).await?;
     let (mut holes, mut newest) = (0, Vec::new());
     for history in find::histories(session, request, &storage).await? {
@@ -94,7 +94,7 @@ async fn read(
     printer.search.restart();
     if holes > 0 {
         let failure = Failure::new("the output is incomplete, because the bucket lacks some offsets");
-        return Err(End::Failed(failure.advise("'ottla check --remote' lists all damage").into()));
+        return Err(EndReason::Failed(failure.advise("'ottla check --remote' lists all damage").into()));
     }
     printed
 }
@@ -110,7 +110,7 @@ struct Partition<'a> {
 }
 
 impl<'a> Partition<'a> {
-    async fn new(request: &'a Request, storage: &'a RemoteStorage, history: &History) -> Result<Partition<'a>, End> {
+    async fn new(request: &'a Request, storage: &'a RemoteStorage, history: &History) -> Result<Partition<'a>, EndReason> {
         let only_committed = request.config.string("isolation.level").is_some_and(|level| level.eq_ignore_ascii_case("read_committed"));
         let mut runs = Vec::new();
         for history in history.runs() {
@@ -126,7 +126,7 @@ impl<'a> Partition<'a> {
     }
 
     /// Returns the offsets that the options ask for. The bucket need not have them.
-    async fn wanted(&self, history: &History) -> Result<Range<i64>, End> {
+    async fn wanted(&self, history: &History) -> Result<Range<i64>, EndReason> {
         let start = match self.request.start {
             Start::Offset(offset) | Start::AtLeast(offset) => offset,
             Start::Time(time) => self.end_of_older(history, time).await?,
@@ -149,7 +149,7 @@ impl<'a> Partition<'a> {
 
     /// Returns the offset after the leading records that are older than `time`. If a hole follows
     /// them, it may have had newer ones, so the offset is before it.
-    async fn end_of_older(&self, history: &History, time: i64) -> Result<i64, End> {
+    async fn end_of_older(&self, history: &History, time: i64) -> Result<i64, EndReason> {
         let mut end = history.start_offset();
         for segment in &history.segments {
             let usable = history.offsets_of(segment);
@@ -171,7 +171,7 @@ impl<'a> Partition<'a> {
         printer: &mut Printer<'_>,
         writer: &mut Writer,
         wanted: Range<i64>,
-    ) -> Result<Range<i64>, End> {
+    ) -> Result<Range<i64>, EndReason> {
         let mut cursor = self.cursor(wanted.clone());
         while let Some(batch) = cursor.next().await? {
             let count_before = printer.count;
@@ -199,9 +199,9 @@ impl<'a> Partition<'a> {
         wanted: Range<i64>,
         count: usize,
         newest: &mut Vec<Timed>,
-    ) -> Result<Range<i64>, End> {
+    ) -> Result<Range<i64>, EndReason> {
         let (decoding, search, progress) = (printer.decoding.as_deref_mut(), &mut printer.search, &mut printer.progress);
-        let mut sieve = Sieve { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
+        let mut sieve = TailFilter { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
         let mut end = self.runs.last().map_or(0, |run| run.offsets.end).min(wanted.end);
         let (mut window, mut last) = (count as i64, VecDeque::<ConsumerRecord>::new());
         while last.len() < count && end > wanted.start {
@@ -220,7 +220,7 @@ impl<'a> Partition<'a> {
                 sieve.progress.add(0, 0);
             }
             earlier.append(&mut last);
-            (last, end, window) = (earlier, start, window.saturating_mul(FURTHER));
+            (last, end, window) = (earlier, start, window.saturating_mul(GROWTH_FACTOR));
         }
         let start = last.front().filter(|_| last.len() == count).map_or(end, |record| record.offset).max(wanted.start);
         let mut time = i64::MIN;

@@ -10,7 +10,7 @@ use ottla_cli::{local_registry, schema_registry};
 use ottla_schema::{CodecOptions, SchemaType};
 use ottla_serdes::internal::{Decoder, Notices, References, Registry, URL};
 
-use super::decoding::{Decoding, Tolerance};
+use super::decoding::{Decoding, ErrorPolicy};
 use super::formatter::Formatter;
 use crate::schema_options::{self, PARTS, Properties, flag_of, take_boolean};
 
@@ -148,12 +148,12 @@ impl Settings {
             decoders.iter().any(Option::is_some).then(|| Box::new(Decoding::new(decoders, tolerance)))
         };
         let [printed, searched] = decoders;
-        let printed = decoding(printed, if self.is_confluents { Tolerance::Named } else { Tolerance::Mixed });
+        let printed = decoding(printed, if self.is_confluents { ErrorPolicy::Named } else { ErrorPolicy::Mixed });
         if printed.is_some() {
             let hides_header_values = self.is_confluents && (session.compat() || !session.terminals.stdout);
             formatter.show_schemas(self.id_separator.as_deref(), hides_header_values);
         }
-        Ok(Decodings { printed, searched: decoding(searched, Tolerance::Mixed) })
+        Ok(Decodings { printed, searched: decoding(searched, ErrorPolicy::Mixed) })
     }
 
     /// Returns the registry, and whether the command line asks for decoding by it.

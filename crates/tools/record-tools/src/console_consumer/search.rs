@@ -18,7 +18,7 @@ use super::formatter::FormatError;
 use super::key::{self, Key};
 use super::stop::Stop;
 use super::unknown_fields::UnknownFields;
-use crate::query::{Excess, Query};
+use crate::query::{AbortReason, Query};
 use crate::to_print::{Shown, ToPrint};
 
 /// Returns `--where`, `--select` and the flag for raw string output.
@@ -142,7 +142,7 @@ impl Search {
             shown: &[if of_key.is_some_and(Deserializer::prints_json) { Shown::Json(None) } else { decoded.shown[0] }, decoded.shown[1]],
             ..decoded
         };
-        let stopped = |flag: &str, excess: Excess| FormatError::new(format!("--{flag} was stopped, because {excess}"));
+        let stopped = |flag: &str, excess: AbortReason| FormatError::new(format!("--{flag} was stopped, because {excess}"));
         for condition in &mut self.conditions {
             if !condition.test(&seen).map_err(|excess| stopped("where", excess))? {
                 return Ok(false);

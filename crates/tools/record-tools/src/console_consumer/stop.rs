@@ -9,11 +9,11 @@ use tokio::time::Instant;
 
 /// A second signal within this time counts as part of the first, because `timeout` signals first
 /// its child and then the whole process group.
-const ONE_STOP: Duration = Duration::from_millis(500);
+const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// Whether reading must stop, and why.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum StopReason {
     #[default]
     No,
     /// The reader of standard output is gone.
@@ -21,38 +21,38 @@ pub(crate) enum Ending {
     /// A signal arrived. The number is the exit code that Kafka's tool has for it.
     Signal(u8),
     /// A second signal arrived, so the tool must exit without cleaning up.
-    Again,
+    SecondSignal,
 }
 
 /// Tells the tool when it must stop.
 #[derive(Clone, Debug)]
 pub(crate) struct Stop {
-    ending: watch::Receiver<Ending>,
+    ending: watch::Receiver<StopReason>,
 }
 
 impl Stop {
     /// Starts to listen. Callers must be within the runtime.
     pub(crate) fn listen() -> anyhow::Result<Stop> {
-        let (sender, ending) = watch::channel(Ending::No);
+        let (sender, ending) = watch::channel(StopReason::No);
         listen_for_signals(sender.clone())?;
         watch_output(sender);
         Ok(Stop { ending })
     }
 
-    pub(crate) fn now(&self) -> Ending {
+    pub(crate) fn now(&self) -> StopReason {
         *self.ending.borrow()
     }
 
     /// Waits until reading must stop, and returns the reason.
-    pub(crate) async fn wait(&self) -> Ending {
-        self.until(|ending| *ending != Ending::No).await
+    pub(crate) async fn wait(&self) -> StopReason {
+        self.until(|ending| *ending != StopReason::No).await
     }
 
     pub(crate) async fn wait_for_second_signal(&self) {
-        self.until(|ending| *ending == Ending::Again).await;
+        self.until(|ending| *ending == StopReason::SecondSignal).await;
     }
 
-    async fn until(&self, reached: impl FnMut(&Ending) -> bool) -> Ending {
+    async fn until(&self, reached: impl FnMut(&StopReason) -> bool) -> StopReason {
         let mut ending = self.ending.clone();
         let reason = ending.wait_for(reached).await.map(|ending| *ending);
         match reason {
@@ -63,36 +63,36 @@ impl Stop {
     }
 }
 
-/// Turns signals into values of [`Ending`].
+/// Turns signals into values of [`StopReason`].
 struct Signals {
-    sender: watch::Sender<Ending>,
+    sender: watch::Sender<StopReason>,
     first: Option<Instant>,
 }
 
 impl Signals {
-    fn new(sender: watch::Sender<Ending>) -> Signals {
+    fn new(sender: watch::Sender<StopReason>) -> Signals {
         Signals { sender, first: None }
     }
 
-    fn heard(&mut self, exit: u8) {
+    fn on_signal(&mut self, exit: u8) {
         match self.first {
             None => {
                 self.first = Some(Instant::now());
-                self.sender.send_replace(Ending::Signal(exit));
+                self.sender.send_replace(StopReason::Signal(exit));
             }
             // SIGHUP never forces an exit, because both the terminal and its shell send it.
-            Some(first) if first.elapsed() < ONE_STOP || exit == signals::HUNG_UP.0 => {}
-            Some(_) => drop(self.sender.send_replace(Ending::Again)),
+            Some(first) if first.elapsed() < SIGNAL_DEBOUNCE || exit == signals::HUNG_UP.0 => {}
+            Some(_) => drop(self.sender.send_replace(StopReason::SecondSignal)),
         }
     }
 }
 
-fn listen_for_signals(sender: watch::Sender<Ending>) -> anyhow::Result<()> {
+fn listen_for_signals(sender: watch::Sender<StopReason>) -> anyhow::Result<()> {
     let mut arriving = signals::Signals::listen().context("cannot listen for signals")?;
     let mut signals = Signals::new(sender);
     tokio::spawn(async move {
         loop {
-            signals.heard(arriving.next().await.0);
+            signals.on_signal(arriving.next().await.0);
         }
     });
     Ok(())
@@ -100,7 +100,7 @@ fn listen_for_signals(sender: watch::Sender<Ending>) -> anyhow::Result<()> {
 
 /// Starts a detached thread that waits until the reader closes standard output.
 #[cfg(unix)]
-fn watch_output(sender: watch::Sender<Ending>) {
+fn watch_output(sender: watch::Sender<StopReason>) {
     use rustix::event::{PollFd, PollFlags, poll};
     use rustix::fs::FileType;
     std::thread::spawn(move || {
@@ -122,9 +122,9 @@ fn watch_output(sender: watch::Sender<Ending>) {
             }
         }
         sender.send_if_modified(|ending| {
-            let first = *ending == Ending::No;
+            let first = *ending == StopReason::No;
             if first {
-                *ending = Ending::HangUp;
+                *ending = StopReason::HangUp;
             }
             first
         });
@@ -132,21 +132,21 @@ fn watch_output(sender: watch::Sender<Ending>) {
 }
 
 #[cfg(not(unix))]
-fn watch_output(_sender: watch::Sender<Ending>) {}
+fn watch_output(_sender: watch::Sender<StopReason>) {}
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn only_a_later_signal_is_a_second_one() {
-        let (sender, ending) = watch::channel(Ending::No);
+    fn signals_in_quick_succession_count_as_one() {
+        let (sender, ending) = watch::channel(StopReason::No);
         let mut signals = Signals::new(sender);
-        signals.heard(143);
-        signals.heard(143);
-        assert_eq!(*ending.borrow(), Ending::Signal(143));
-        signals.first = signals.first.and_then(|first| first.checked_sub(ONE_STOP));
-        signals.heard(143);
-        assert_eq!(*ending.borrow(), Ending::Again);
+        signals.on_signal(143);
+        signals.on_signal(143);
+        assert_eq!(*ending.borrow(), StopReason::Signal(143));
+        signals.first = signals.first.and_then(|first| first.checked_sub(SIGNAL_DEBOUNCE));
+        signals.on_signal(143);
+        assert_eq!(*ending.borrow(), StopReason::SecondSignal);
     }
 }

@@ -16,14 +16,14 @@ use super::decoding::Decoding;
 use super::filter::Filter;
 use super::partitions::known_older;
 use super::progress::Progress;
-use super::reading::{End, explained};
+use super::reading::{EndReason, explained};
 use super::search::Search;
 use crate::to_print::ToPrint;
 
 /// The factor by which the next pass reads more offsets.
-pub(super) const FURTHER: i64 = 8;
+pub(super) const GROWTH_FACTOR: i64 = 8;
 /// How often positions are checked, because the last offset may not be a record.
-const LOOK: Duration = Duration::from_millis(50);
+const END_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The first offset of a partition, and the offset after its last record.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ pub(super) struct Extent {
 }
 
 /// The filters that a record must pass to count towards `--tail`.
-pub(super) struct Sieve<'a> {
+pub(super) struct TailFilter<'a> {
     pub(super) filter: &'a Filter,
     pub(super) decoding: Option<&'a mut Decoding>,
     pub(super) search: &'a mut Search,
@@ -41,7 +41,7 @@ pub(super) struct Sieve<'a> {
     pub(super) skips_errors: bool,
 }
 
-impl Sieve<'_> {
+impl TailFilter<'_> {
     pub(super) async fn passes(&mut self, record: &ToPrint<'_>) -> anyhow::Result<bool> {
         self.progress.scan();
         if let Some(decoding) = &mut self.search.decoding {
@@ -63,35 +63,35 @@ pub(super) async fn last_records(
     consumer: &Consumer,
     partitions: &BTreeMap<TopicPartition, Extent>,
     count: usize,
-    mut sieve: Sieve<'_>,
-) -> Result<Vec<ConsumerRecord>, End> {
+    mut sieve: TailFilter<'_>,
+) -> Result<Vec<ConsumerRecord>, EndReason> {
     let mut window = i64::try_from(count).unwrap_or(i64::MAX);
     loop {
         let stretches = partitions.iter().map(|(partition, Extent { beginning, end })| {
-            (partition.clone(), Stretch::new(end.saturating_sub(window).max(*beginning), *end))
+            (partition.clone(), ScanRange::new(end.saturating_sub(window).max(*beginning), *end))
         });
         let mut pass = Pass { stretches: stretches.collect_map(), newest: BinaryHeap::new(), count };
         sieve.search.restart();
         pass.read(consumer, &mut sieve).await?;
-        let may_have_more = |(partition, stretch): (&TopicPartition, &Stretch)| {
+        let may_have_more = |(partition, stretch): (&TopicPartition, &ScanRange)| {
             stretch.records < count && stretch.start > partitions.get(partition).map_or(0, |extent| extent.beginning)
         };
         if !pass.stretches.iter().any(may_have_more) {
             let newest = pass.newest.into_sorted_vec();
             return Ok(newest.into_iter().rev().map(|Reverse(held)| held.record).collect());
         }
-        window = window.saturating_mul(FURTHER);
+        window = window.saturating_mul(GROWTH_FACTOR);
     }
 }
 
 /// Lowers each end to the partition's first record of this time or a later one.
-pub(super) async fn end_at_time(consumer: &Consumer, ends: &mut BTreeMap<TopicPartition, i64>, to: i64) -> Result<(), End> {
+pub(super) async fn end_at_time(consumer: &Consumer, ends: &mut BTreeMap<TopicPartition, i64>, to: i64) -> Result<(), EndReason> {
     let mut unsure = known_older(consumer, ends, Some(to)).await?;
     unsure.retain(|partition, offset| *offset < ends[partition]);
     consumer.assign(unsure.keys().cloned());
     unsure.iter().try_for_each(|(partition, offset)| consumer.seek(partition, *offset))?;
     while !unsure.is_empty() {
-        for record in consumer.poll(LOOK).await?.iter().filter(|record| record.timestamp >= to) {
+        for record in consumer.poll(END_CHECK_INTERVAL).await?.iter().filter(|record| record.timestamp >= to) {
             ends.entry(TopicPartition::new(&*record.topic, record.partition)).and_modify(|end| *end = record.offset.min(*end));
         }
         for partition in consumer.assignment() {
@@ -105,7 +105,7 @@ pub(super) async fn end_at_time(consumer: &Consumer, ends: &mut BTreeMap<TopicPa
 }
 
 /// The range of offsets that one pass reads from a partition.
-struct Stretch {
+struct ScanRange {
     start: i64,
     end: i64,
     records: usize,
@@ -115,55 +115,55 @@ struct Stretch {
     is_read: bool,
 }
 
-impl Stretch {
-    fn new(start: i64, end: i64) -> Stretch {
-        Stretch { start, end, records: 0, time: i64::MIN, is_read: start >= end }
+impl ScanRange {
+    fn new(start: i64, end: i64) -> ScanRange {
+        ScanRange { start, end, records: 0, time: i64::MIN, is_read: start >= end }
     }
 }
 
 /// A record that is one of the newest so far.
-struct Held {
+struct TailRecord {
     /// Time, partition and offset. Records are sorted by them.
     place: (i64, i32, i64),
     record: ConsumerRecord,
 }
 
-impl PartialEq for Held {
-    fn eq(&self, other: &Held) -> bool {
+impl PartialEq for TailRecord {
+    fn eq(&self, other: &TailRecord) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Held {}
+impl Eq for TailRecord {}
 
-impl PartialOrd for Held {
-    fn partial_cmp(&self, other: &Held) -> Option<std::cmp::Ordering> {
+impl PartialOrd for TailRecord {
+    fn partial_cmp(&self, other: &TailRecord) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Held {
-    fn cmp(&self, other: &Held) -> std::cmp::Ordering {
+impl Ord for TailRecord {
+    fn cmp(&self, other: &TailRecord) -> std::cmp::Ordering {
         self.place.cmp(&other.place).then_with(|| self.record.topic.cmp(&other.record.topic))
     }
 }
 
 /// Reads each range once and keeps the newest records.
 struct Pass {
-    stretches: BTreeMap<TopicPartition, Stretch>,
+    stretches: BTreeMap<TopicPartition, ScanRange>,
     /// The oldest record is on top, because it is the next to be removed.
-    newest: BinaryHeap<Reverse<Held>>,
+    newest: BinaryHeap<Reverse<TailRecord>>,
     count: usize,
 }
 
 impl Pass {
-    async fn read(&mut self, consumer: &Consumer, sieve: &mut Sieve<'_>) -> Result<(), End> {
+    async fn read(&mut self, consumer: &Consumer, sieve: &mut TailFilter<'_>) -> Result<(), EndReason> {
         consumer.assign(self.stretches.keys().cloned());
         for (partition, stretch) in &self.stretches {
             consumer.seek(partition, stretch.start)?;
         }
         while self.stretches.values().any(|stretch| !stretch.is_read) {
-            for record in consumer.poll(LOOK).await? {
+            for record in consumer.poll(END_CHECK_INTERVAL).await? {
                 let partition = TopicPartition::new(&*record.topic, record.partition);
                 let is_within = self.stretches.get(&partition).is_some_and(|stretch| record.offset < stretch.end);
                 let is_wanted = is_within && sieve.passes(&ToPrint::from(&record)).await?;
@@ -188,7 +188,7 @@ impl Pass {
             return;
         }
         stretch.records += 1;
-        self.newest.push(Reverse(Held { place: (stretch.time, record.partition, record.offset), record }));
+        self.newest.push(Reverse(TailRecord { place: (stretch.time, record.partition, record.offset), record }));
         if self.newest.len() > self.count {
             self.newest.pop();
         }
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn the_newest_of_all_partitions_are_kept_each_partition_in_its_order() {
-        let stretches = [0, 1].map(|partition| (TopicPartition::new("t", partition), Stretch::new(0, 10)));
+        let stretches = [0, 1].map(|partition| (TopicPartition::new("t", partition), ScanRange::new(0, 10)));
         let mut pass = Pass { stretches: BTreeMap::from(stretches), newest: BinaryHeap::new(), count: 4 };
         // The third record of partition 0 has an old timestamp, but it counts as at least as new as
         // the records before it in its partition.

@@ -9,18 +9,18 @@ use tokio::time::Instant;
 
 use super::options::Request;
 use super::partitions::{Finder, Source};
-use super::reading::End;
+use super::reading::EndReason;
 
-const AGAIN: Duration = Duration::from_millis(200);
+const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time after which a user gets a notice. A shorter wait needs none, and by then a group has
 /// distributed its partitions.
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
 
 /// Waits until the topic exists. Returns whether it was created during the wait, which means that
 /// all its records are new. Several topics must all exist.
-pub(super) async fn for_topic(session: &mut Session, request: &Request, consumer: &Consumer, finder: &Finder) -> Result<bool, End> {
+pub(super) async fn for_topic(session: &mut Session, request: &Request, consumer: &Consumer, finder: &Finder) -> Result<bool, EndReason> {
     let Source::Topics(topics) = &request.source else { return Ok(false) };
-    let (began, mut was_missing, mut is_told) = (Instant::now(), false, false);
+    let (began, mut was_missing, mut has_warned) = (Instant::now(), false, false);
     loop {
         match finder.find(consumer).await {
             Ok(Some(_)) => return Ok(was_missing),
@@ -33,17 +33,17 @@ pub(super) async fn for_topic(session: &mut Session, request: &Request, consumer
         let is_over = request.timeout.is_some_and(|timeout| began.elapsed() >= timeout);
         if session.compat() {
             if is_over {
-                return Err(End::Idle);
+                return Err(EndReason::Idle);
             }
         } else if is_over || request.ends_now() || topics.len() > 1 {
-            return Err(End::Failed(finder.does_not_exist(consumer).await));
-        } else if !is_told && (request.timeout.is_none() || began.elapsed() >= NOTICE_AFTER) {
-            is_told = true;
+            return Err(EndReason::Failed(finder.does_not_exist(consumer).await));
+        } else if !has_warned && (request.timeout.is_none() || began.elapsed() >= NOTICE_AFTER) {
+            has_warned = true;
             let (topic, near) = finder.missing(consumer).await;
             let near = near.map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
             session.warn(format_args!("topic '{topic}' does not exist yet, waiting for it{near}"));
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(TOPIC_POLL_INTERVAL).await;
     }
 }
 
@@ -51,22 +51,22 @@ pub(super) async fn for_topic(session: &mut Session, request: &Request, consumer
 #[derive(Debug, Default)]
 pub(super) struct IdleMember {
     since: Option<Instant>,
-    is_told: bool,
+    has_warned: bool,
 }
 
 impl IdleMember {
     /// How often to check, because a rebalance may take the partitions away at any time.
-    pub(super) const LOOK: Duration = NOTICE_AFTER;
+    pub(super) const CHECK_INTERVAL: Duration = NOTICE_AFTER;
 
     pub(super) async fn look(&mut self, session: &mut Session, consumer: &Consumer) {
         let Some((member, _)) = consumer.group_member().filter(|_| consumer.assignment().is_empty()) else {
-            *self = IdleMember { since: None, is_told: self.is_told && consumer.assignment().is_empty() };
+            *self = IdleMember { since: None, has_warned: self.has_warned && consumer.assignment().is_empty() };
             return;
         };
-        if self.is_told || self.since.get_or_insert_with(Instant::now).elapsed() < NOTICE_AFTER {
+        if self.has_warned || self.since.get_or_insert_with(Instant::now).elapsed() < NOTICE_AFTER {
             return;
         }
-        self.is_told = true;
+        self.has_warned = true;
         let Ok(group) = consumer.group_metadata().map(|metadata| metadata.group_id) else { return };
         let described = Admin::new(consumer.cluster().clone()).describe_consumer_groups(std::slice::from_ref(&group)).await.remove(&group);
         let members = described.and_then(Result::ok).map(|group| group.members).unwrap_or_default();

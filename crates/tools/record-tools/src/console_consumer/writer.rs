@@ -7,7 +7,7 @@ use std::sync::mpsc as std_mpsc;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// The writer queue's capacity. Two lets one buffer be filled while another is written.
-const QUEUED: usize = 2;
+const QUEUE_CAPACITY: usize = 2;
 
 pub(crate) struct Writer {
     buffers: mpsc::Sender<Vec<u8>>,
@@ -21,11 +21,11 @@ pub(crate) struct Writer {
 
 /// The thread has ended with an error, which [`Writer::finish`] returns.
 #[derive(Debug)]
-pub(crate) struct Broken;
+pub(crate) struct WriterFailed;
 
 impl Writer {
     pub(crate) fn start(mut out: Box<dyn Write + Send>) -> Writer {
-        let (buffers, mut filled) = mpsc::channel::<Vec<u8>>(QUEUED);
+        let (buffers, mut filled) = mpsc::channel::<Vec<u8>>(QUEUE_CAPACITY);
         let (progress, written) = watch::channel(0u64);
         let (back, empty) = std_mpsc::channel();
         let (end, done) = oneshot::channel();
@@ -50,11 +50,11 @@ impl Writer {
 
     /// Queues the contents of `buffer` and leaves an empty buffer. If the future is dropped early,
     /// the buffer is unchanged.
-    pub(crate) async fn send(&mut self, buffer: &mut Vec<u8>) -> Result<(), Broken> {
+    pub(crate) async fn send(&mut self, buffer: &mut Vec<u8>) -> Result<(), WriterFailed> {
         if buffer.is_empty() {
             return Ok(());
         }
-        let permit = self.buffers.reserve().await.map_err(|_| Broken)?;
+        let permit = self.buffers.reserve().await.map_err(|_| WriterFailed)?;
         let next = self.empty.try_recv().unwrap_or_default();
         permit.send(std::mem::replace(buffer, next));
         self.sent += 1;
@@ -62,9 +62,9 @@ impl Writer {
     }
 
     /// Waits until everything that was sent is written.
-    pub(crate) async fn drain(&mut self) -> Result<(), Broken> {
+    pub(crate) async fn drain(&mut self) -> Result<(), WriterFailed> {
         let sent = self.sent;
-        self.written.wait_for(|written| *written == sent).await.map(|_| ()).map_err(|_| Broken)
+        self.written.wait_for(|written| *written == sent).await.map(|_| ()).map_err(|_| WriterFailed)
     }
 
     /// Waits for the end of the thread. Returns the output, and the error if writing failed.

@@ -23,7 +23,7 @@ const RECENT_MS: i64 = 60_000;
 
 /// A record that is about to be sent.
 #[derive(Clone, Copy)]
-pub(super) struct Asked<'a> {
+pub(super) struct PendingRecord<'a> {
     pub(super) record: ProducerRecord<'a>,
     pub(super) line: u64,
     /// The topic from which a JSON record was exported, if the record chooses its own partition.
@@ -81,7 +81,7 @@ impl<'a> Destination<'a> {
 
     /// Checks that the record's topic and partition exist. The tool asks the cluster once for each
     /// topic, before its first record.
-    pub(super) async fn check(&mut self, session: &mut Session, asked: &Asked<'_>) -> anyhow::Result<()> {
+    pub(super) async fn check(&mut self, session: &mut Session, asked: &PendingRecord<'_>) -> anyhow::Result<()> {
         let topic = asked.record.topic;
         let mut count = match &self.known {
             Some((name, count)) if name == topic => *count,
@@ -89,7 +89,7 @@ impl<'a> Destination<'a> {
         };
         if let Some(partition) = asked.record.partition.filter(|partition| *partition >= count) {
             if !self.created.contains(topic) || asked.source.is_none() {
-                return Err(lacks(asked, count, partition + 1, None).into());
+                return Err(too_few_partitions(asked, count, partition + 1, None).into());
             }
             count = partition + 1;
             self.add_partitions(topic, count).await?;
@@ -150,12 +150,12 @@ impl<'a> Destination<'a> {
     }
 
     /// Returns how many partitions the topic has. Creates a missing topic if the brokers allow it.
-    async fn find(&mut self, session: &mut Session, asked: &Asked<'_>) -> anyhow::Result<i32> {
+    async fn find(&mut self, session: &mut Session, asked: &PendingRecord<'_>) -> anyhow::Result<i32> {
         let topic = asked.record.topic;
         let exists = self.exists(topic).await?;
         let notice = format!("topic '{topic}' does not exist yet");
         let finding = self.producer.partitions_for(topic);
-        let count = match session.patiently(&format!("Looking for topic '{topic}'"), &notice, finding).await {
+        let count = match session.with_notice(&format!("Looking for topic '{topic}'"), &notice, finding).await {
             Ok(found) => i32::try_from(found.partitions.len()).unwrap_or(i32::MAX),
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
                 let limit = self.max_block.as_millis();
@@ -175,7 +175,7 @@ impl<'a> Destination<'a> {
         let needed = original.max(self.needed.filter(|_| asked.source.is_some()));
         if exists {
             return match needed.filter(|needed| *needed > count) {
-                Some(needed) => Err(lacks(asked, count, needed, original.and(asked.source)).into()),
+                Some(needed) => Err(too_few_partitions(asked, count, needed, original.and(asked.source)).into()),
                 None => Ok(count),
             };
         }
@@ -228,7 +228,7 @@ impl<'a> Destination<'a> {
     }
 
     /// Picks a partition for a typed line, round-robin among those with a leader.
-    pub(super) fn in_turn(&mut self, topic: &str) -> Option<i32> {
+    pub(super) fn round_robin(&mut self, topic: &str) -> Option<i32> {
         let metadata = self.producer.cluster().metadata();
         let partitions = &metadata.topic(topic)?.partitions;
         let led: Vec<i32> = partitions.iter().filter(|it| it.leader.is_some()).map(|it| it.partition).collect();
@@ -239,8 +239,8 @@ impl<'a> Destination<'a> {
 }
 
 /// Returns the error for a topic with too few partitions, with advice.
-fn lacks(asked: &Asked<'_>, count: i32, needed: i32, source: Option<&str>) -> Failure {
-    let Asked { record, line, sent, .. } = asked;
+fn too_few_partitions(asked: &PendingRecord<'_>, count: i32, needed: i32, source: Option<&str>) -> Failure {
+    let PendingRecord { record, line, sent, .. } = asked;
     let (topic, s) = (record.topic, if count == 1 { "" } else { "s" });
     let so_far = match sent {
         0 => "nothing was sent".to_owned(),

@@ -11,13 +11,13 @@ use ottla_cli::session::Session;
 use ottla_client::producer::ProducerRecord;
 use ottla_schema::{Schema, SchemaType};
 use ottla_serdes::internal::{
-    Encoder, Framed, LocalSchema, Part, Permit, Publication, References, RegisteredSchema, Registry, SchemaId, SchemaText, Version,
+    Encoder, Framed, LocalSchema, Part, Permit, PublishMode, References, RegisteredSchema, Registry, SchemaId, SchemaText, Version,
     subject_name,
 };
 use ottla_serdes::{SerdesError, SubjectNameStrategy};
 use ottla_wire::protocol::batch::RecordHeader;
 
-use super::schemas::{Choice, Naming, Schemas, Source};
+use super::schemas::{SchemaChoice, SchemaIdMode, Schemas, Source};
 use crate::schema_options::{self, PARTS};
 
 const IGNORE_RULES: &str = "add --ignore-rules";
@@ -38,7 +38,7 @@ pub(super) struct Encoding<'a> {
 struct Unpublished {
     schema: LocalSchema,
     subject: String,
-    publication: Publication,
+    publication: PublishMode,
     permit: Permit,
 }
 
@@ -69,7 +69,7 @@ impl<'a> Encoding<'a> {
         };
         for (at, part) in PARTS.into_iter().enumerate() {
             let Some(choice) = &schemas.choices[at] else { continue };
-            let finder = Finder { schemas, choice, part, topic };
+            let finder = SchemaResolver { schemas, choice, part, topic };
             if choice.is_optional && !finder.applies(session).await? {
                 continue;
             }
@@ -78,7 +78,7 @@ impl<'a> Encoding<'a> {
                 session.warn(warning);
             }
             (encoding.encoders[at], encoding.loaded[at], encoding.unpublished[at]) = (Some(encoder), Some(schema), unpublished);
-            if matches!(choice.naming, Naming::Bare) && schemas.registry.is_none() && !session.quiet() {
+            if matches!(choice.naming, SchemaIdMode::Bare) && schemas.registry.is_none() && !session.quiet() {
                 session.warn(format_args!("the {}s are written without a schema id, so their readers need the same file", part.name()));
             }
         }
@@ -175,14 +175,14 @@ fn registry(schemas: &Schemas) -> Result<&Registry, Usage> {
 }
 
 /// Resolves the schema of either the key or the value.
-struct Finder<'a> {
+struct SchemaResolver<'a> {
     schemas: &'a Schemas,
-    choice: &'a Choice,
+    choice: &'a SchemaChoice,
     part: Part,
     topic: Option<&'a str>,
 }
 
-impl Finder<'_> {
+impl SchemaResolver<'_> {
     /// Returns whether a subject that the user has not named exists, and is to be used.
     async fn applies(&self, session: &mut Session) -> anyhow::Result<bool> {
         let (registry, subject, part) = (registry(self.schemas)?, self.subject(None)?, self.part.name());
@@ -216,10 +216,10 @@ impl Finder<'_> {
         let name = self.choice.codec.message.clone().or_else(|| schema.parsed.name());
         let (permit, mut unpublished) = (self.permit(name.as_deref(), found.as_ref()).await?, None);
         match self.choice.naming {
-            Naming::Bare | Naming::AsFound => {}
-            Naming::Latest => (schema, found) = self.load(&Source::Version(Version::Latest), name.as_deref()).await?,
-            Naming::Id(id) => found = Some(self.with_id(&*schema.parsed, id).await?),
-            Naming::Published(publication) => {
+            SchemaIdMode::Bare | SchemaIdMode::AsFound => {}
+            SchemaIdMode::Latest => (schema, found) = self.load(&Source::Version(Version::Latest), name.as_deref()).await?,
+            SchemaIdMode::Id(id) => found = Some(self.with_id(&*schema.parsed, id).await?),
+            SchemaIdMode::Published(publication) => {
                 let (registry, subject) = (registry(self.schemas)?, self.subject(name.as_deref())?);
                 let usages = match found.as_ref().and_then(|found| found.id) {
                     Some(id) => registry.usages(id, Some(&subject), false).await.unwrap_or_default(),
@@ -315,7 +315,7 @@ impl Finder<'_> {
     }
 
     fn subject(&self, name: Option<&str>) -> anyhow::Result<String> {
-        let Choice { subject, strategy, .. } = self.choice;
+        let SchemaChoice { subject, strategy, .. } = self.choice;
         match (subject, self.topic) {
             (Some(subject), _) => Ok(subject.clone()),
             (None, None) if *strategy != SubjectNameStrategy::RecordName => {

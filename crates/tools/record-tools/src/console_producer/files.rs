@@ -9,7 +9,7 @@ use ottla_client::producer::ProducerRecord;
 
 use super::options::{Input, Request};
 use super::split::{Item, Split};
-use super::{JSON_ESCAPE, Sending, source};
+use super::{JSON_ESCAPE, SendLoop, source};
 
 /// Checks all files before the first record is sent, and returns their total size as far as it is
 /// known. `max_bytes` limits a file that is one record.
@@ -28,7 +28,7 @@ pub(super) fn check(request: &Request, max_bytes: Option<usize>) -> Result<u64, 
     request.paths.iter().map(size).sum()
 }
 
-impl Sending<'_> {
+impl SendLoop<'_> {
     pub(super) async fn send_split(&mut self, session: &mut Session, split: &Split) -> anyhow::Result<()> {
         let Request { ref topic, partition, timestamp, ref headers, ref paths, key: ref fixed_key, .. } = *self.request;
         let topic = topic.as_deref().unwrap_or_default();

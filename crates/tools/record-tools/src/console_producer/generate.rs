@@ -11,7 +11,7 @@ use ottla_cli::args::{Options, optional_value, value};
 use ottla_cli::exit::{Failure, Usage, excerpt};
 use ottla_cli::session::Session;
 use ottla_generator::quickstarts::{self, Quickstart};
-use ottla_generator::{Generator, Unions};
+use ottla_generator::{Generator, UnionEncoding};
 use ottla_schema::SchemaType;
 use ottla_schema::limits::TEXT_BYTES;
 use ottla_serdes::internal::{LocalSchema, References};
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use crate::schema_options;
 
 /// The default records per second, if neither `--rate` nor `--count` is given.
-const USUAL_RATE: f64 = 10.0;
+const DEFAULT_RATE: f64 = 10.0;
 /// The lowest rate, so that the interval between records cannot overflow the clock.
 const MIN_RATE: f64 = 1e-6;
 /// How far the records may fall behind their rate and still catch up.
@@ -58,7 +58,7 @@ pub(super) enum Model {
 
 /// The parsed options of `--generate`.
 #[derive(Clone, Debug)]
-pub(super) struct Generation {
+pub(super) struct GenerateOptions {
     pub(super) model: Model,
     key_field: Option<String>,
     /// Whether `--key` gives all records their key.
@@ -68,8 +68,8 @@ pub(super) struct Generation {
     seed: Option<i64>,
 }
 
-impl Generation {
-    pub(super) fn read(options: &Options) -> anyhow::Result<Option<Generation>> {
+impl GenerateOptions {
+    pub(super) fn read(options: &Options) -> anyhow::Result<Option<GenerateOptions>> {
         for flag in ["sample", "generate-key", "count", "rate", "seed"] {
             options.only_with(flag, &["generate"])?;
         }
@@ -85,12 +85,12 @@ impl Generation {
         };
         let usual_key = quickstart.ok().map(|quickstart| quickstart.key_field).filter(|_| !options.has("key"));
         let count = options.parsed("count")?;
-        let rate = options.parsed::<f64>("rate")?.or(count.is_none().then_some(USUAL_RATE));
+        let rate = options.parsed::<f64>("rate")?.or(count.is_none().then_some(DEFAULT_RATE));
         if rate.is_some_and(|rate| !(MIN_RATE..f64::INFINITY).contains(&rate)) {
             return Err(Usage::new("--rate takes a number above 0, such as 100 or 0.5").into());
         }
         let key_field = options.value("generate-key")?.or(usual_key).map(str::to_owned);
-        Ok(Some(Generation { model, key_field, has_fixed_key: options.has("key"), count, rate, seed: options.parsed("seed")? }))
+        Ok(Some(GenerateOptions { model, key_field, has_fixed_key: options.has("key"), count, rate, seed: options.parsed("seed")? }))
     }
 }
 
@@ -143,7 +143,7 @@ pub(super) struct Generated {
 
 impl Generated {
     /// `encodings` are the schemas by which keys and values are encoded.
-    pub(super) fn new(session: &mut Session, generation: &Generation, encodings: [Option<&LocalSchema>; 2]) -> anyhow::Result<Generated> {
+    pub(super) fn new(session: &mut Session, generation: &GenerateOptions, encodings: [Option<&LocalSchema>; 2]) -> anyhow::Result<Generated> {
         let [of_keys, of_values] = encodings;
         let values = match &generation.model {
             Model::Samples(text) => {
@@ -152,16 +152,16 @@ impl Generated {
             }
             Model::Schema(schema) => {
                 let is_avro = of_values.is_some_and(|encoding| encoding.parsed.schema_type() == SchemaType::Avro);
-                generator(session, schema, if is_avro { Unions::Named } else { Unions::Bare })?
+                generator(session, schema, if is_avro { UnionEncoding::Named } else { UnionEncoding::Bare })?
             }
-            Model::Encoding => generator(session, of_values.context("--generate needs a source or the values' schema")?, Unions::Named)?,
+            Model::Encoding => generator(session, of_values.context("--generate needs a source or the values' schema")?, UnionEncoding::Named)?,
         };
         let keys = match (&generation.key_field, of_keys) {
             (Some(name), _) if !values.has_field(name) => {
                 return Err(Usage(format!("--generate-key: the records have no top-level field '{}'", excerpt(name))).into());
             }
             (Some(name), _) => Keys::Field { name: name.clone(), as_json: of_keys.is_some() },
-            (None, Some(schema)) if !generation.has_fixed_key => Keys::Generated(Box::new(generator(session, schema, Unions::Named)?)),
+            (None, Some(schema)) if !generation.has_fixed_key => Keys::Generated(Box::new(generator(session, schema, UnionEncoding::Named)?)),
             (None, _) => Keys::None,
         };
         if let (None, Some(rate)) = (generation.count, generation.rate)
@@ -202,7 +202,7 @@ impl Generated {
     }
 }
 
-fn generator(session: &mut Session, schema: &LocalSchema, unions: Unions) -> Result<Generator, Failure> {
+fn generator(session: &mut Session, schema: &LocalSchema, unions: UnionEncoding) -> Result<Generator, Failure> {
     if schema.parsed.schema_type() == SchemaType::Protobuf {
         let advice = "give the values one sample record: --generate --sample FILE --value-schema FILE, and the keys --generate-key FIELD";
         return Err(Failure::new("cannot generate records from a Protobuf schema alone").advise(advice));

@@ -5,12 +5,12 @@ use ottla_cli::session::Session;
 use ottla_client::producer::ProducerRecord;
 use ottla_wire::common::text;
 
-use super::Sending;
+use super::SendLoop;
 use super::json_input::Records;
 use super::options::Request;
 use crate::record_json::{self, RecordJsonError, RecordRead};
 
-impl Sending<'_> {
+impl SendLoop<'_> {
     /// Sends the JSON records that end on this line. The inner error means invalid input.
     pub(super) async fn json_line(&mut self, session: &mut Session, line: &[u8]) -> anyhow::Result<anyhow::Result<()>> {
         let decoded;
@@ -30,7 +30,7 @@ impl Sending<'_> {
             }
             match self.read_json(line, self.line) {
                 Ok(record) => return self.json_record(session, record).await,
-                Err(error) if !error.may_go_on() => return Ok(Err(error.into())),
+                Err(error) if !error.may_continue() => return Ok(Err(error.into())),
                 Err(_) => {}
             }
         } else if self.records.has_begun() && line.starts_with(b"{") && self.read_json(line, self.line).is_ok() {

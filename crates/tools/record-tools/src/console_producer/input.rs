@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 /// The number of bytes in one read.
 const CHUNK: usize = 256 * 1024;
 /// The capacity of the queue of input blocks.
-const WAITING: usize = 8;
+const QUEUE_CAPACITY: usize = 8;
 
 /// The blocks that the thread has read.
 pub(super) struct Blocks {
@@ -27,7 +27,7 @@ impl Blocks {
     /// Starts the thread that reads. It ends with the input, or with the process. A line of
     /// more than `longest` bytes may come in pieces, so that it cannot use all memory.
     pub(super) fn read(input: impl Read + Send + 'static, longest: usize) -> io::Result<Blocks> {
-        let (sender, blocks) = mpsc::channel(WAITING);
+        let (sender, blocks) = mpsc::channel(QUEUE_CAPACITY);
         let (used, reusable) = std::sync::mpsc::channel();
         std::thread::Builder::new().name("stdin".to_owned()).spawn(move || pump(input, &sender, &reusable, longest))?;
         Ok(Blocks { blocks, used })
@@ -112,7 +112,7 @@ impl Lines {
 }
 
 /// Returns a notice if the first block suggests that the input is not one record per line.
-pub(super) fn misfit_notice(block: &[u8]) -> Option<&'static str> {
+pub(super) fn input_format_warning(block: &[u8]) -> Option<&'static str> {
     let mut rest = block.strip_prefix("\u{feff}".as_bytes()).unwrap_or(block).trim_ascii_start();
     let first = Lines::default().next(&mut rest)?.trim_ascii();
     if matches!(first, [b'{' | b'['] | b"[{" | b"[ {" | [b'{', b'"', .., b',' | b'{' | b'['] | [b'[', b'{', .., b',']) {

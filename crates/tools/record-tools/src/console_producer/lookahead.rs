@@ -13,10 +13,10 @@ use super::source;
 use crate::record_json::exported;
 
 /// A longer line is read in pieces, which are not records, so that it cannot use all memory.
-const LONGEST: u64 = 8 << 20;
+const MAX_LINE_BYTES: u64 = 8 << 20;
 
 #[derive(Deserialize)]
-struct Place {
+struct PartitionField {
     partition: Option<i32>,
 }
 
@@ -27,18 +27,18 @@ pub(super) async fn partitions_needed(path: &str) -> Option<i32> {
     let file = source::open(path).ok()?;
     let (send, needed) = oneshot::channel();
     // Use a plain thread, because the runtime waits for blocking tasks even after Ctrl-C.
-    std::thread::spawn(move || send.send(look_through(file)));
+    std::thread::spawn(move || send.send(scan_file(file)));
     needed.await.ok().flatten()
 }
 
 /// Returns how many partitions a file's records need, and restores the file position.
-fn look_through(mut file: File) -> Option<i32> {
+fn scan_file(mut file: File) -> Option<i32> {
     let start = file.stream_position().ok()?;
     // Lines that are not records are skipped here and reported later, when they are sent.
-    let partition = |line: &[u8]| exported::partition(line).or_else(|| serde_json::from_slice::<Place>(line).ok()?.partition);
+    let partition = |line: &[u8]| exported::partition(line).or_else(|| serde_json::from_slice::<PartitionField>(line).ok()?.partition);
     let mut input = BufReader::with_capacity(128 << 10, Utf8Reader::new(&file));
     let (mut line, mut largest) = (Vec::new(), None);
-    while input.by_ref().take(LONGEST).read_until(b'\n', &mut line).is_ok_and(|count| count > 0) {
+    while input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line).is_ok_and(|count| count > 0) {
         largest = largest.max(partition(&line));
         line.clear();
     }
@@ -53,13 +53,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_looked_through_and_left_as_it_was() {
+    fn scan_restores_the_file_position() {
         let mut file = tempfile::tempfile().unwrap();
         let text =
             "skipped\n{\"partition\":1,\"value\":null}\nnot JSON\n{\"value\":{\"partition\":9},\"partition\":4}\n{\"value\":\"x\"}\n";
         file.write_all(text.as_bytes()).unwrap();
         file.seek(SeekFrom::Start(8)).unwrap();
-        assert_eq!(look_through(file.try_clone().unwrap()), Some(5));
+        assert_eq!(scan_file(file.try_clone().unwrap()), Some(5));
         let mut rest = String::new();
         file.read_to_string(&mut rest).unwrap();
         assert_eq!(rest, text[8..]);

@@ -61,13 +61,13 @@ use tokio::sync::Notify;
 
 use super::record_json::exported;
 use crate::console_consumer::progress::{Progress, record_count};
-use destination::{Asked, Destination};
+use destination::{PendingRecord, Destination};
 use encoding::Encoding;
 use generate::Generated;
 use input::{Blocks, Lines};
 use json_input::Records;
 use options::{Input, Request};
-use prompt::{Prompt, Typed};
+use prompt::{Prompt, PromptInput};
 use source::Source;
 
 pub const TOOL: Tool = Tool {
@@ -79,11 +79,11 @@ pub const TOOL: Tool = Tool {
 
 /// The number of lines that can share one timestamp if they were read together. Reading the clock
 /// costs more than everything else that this tool does for a line.
-const SAME_TIME: u64 = 64;
+const LINES_PER_TIMESTAMP: u64 = 64;
 /// The time limit for closing connections after everything is delivered.
-const CLOSE_WITHIN: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for delivering records after Ctrl-C.
-const HURRY: Duration = Duration::from_millis(1500);
+const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How much longer than its record a line may be, for separators and the names of fields.
 const LINE_OVERHEAD: usize = 64 << 10;
 /// The maximum length of the JSON escape for one byte, as in `\u0000`.
@@ -118,21 +118,21 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
     };
     let has_schema = encoding.as_ref().is_some_and(|encoding| encoding.parts()[1]);
     let input_bytes = files::check(request, (!has_schema).then(|| config.size("max.request.size")))?;
-    let connecting = connect::reach_or_begin::<Producer>(session, config, Some(connect::call_limit(config)));
+    let connecting = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_limit(config)));
     let producer = tokio::select! {
         producer = connecting => producer?,
         exit = signals.next() => return Ok(exit),
     };
     let is_typed =
         session.terminals.stdin && session.terminals.stdout && !session.compat() && generated.is_none() && request.reads_stdin_lines();
-    let _printing = (!is_typed).then(|| session.tell_of_lost_brokers(producer.cluster()));
+    let _printing = (!is_typed).then(|| session.report_lost_brokers(producer.cluster()));
     let is_watched = session.terminals.stderr && !session.quiet() && !session.compat() && !is_typed;
     let reads_terminal = session.terminals.stdin && request.paths == [source::STDIN];
     if is_watched && reads_terminal && request.split.is_some() {
         session.warn("reading from the terminal; press Ctrl-D to finish");
     }
     let progress = Progress::of_input(is_watched && !reads_terminal, input_bytes);
-    let mut sending = Sending::new(&producer, request, config, is_typed, encoding, progress);
+    let mut sending = SendLoop::new(&producer, request, config, is_typed, encoding, progress);
     let mut ended = tokio::select! {
         result = sending.all(session, generated) => result,
         exit = signals.next() => Ok(Some(exit)),
@@ -142,7 +142,7 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
         let flushing = async {
             if is_typed {
                 let notice = "the last records are not delivered yet; press Ctrl-C to discard them";
-                session.patiently("Sending the last records", notice, producer.flush()).await;
+                session.with_notice("Sending the last records", notice, producer.flush()).await;
             } else {
                 session.with_progress("Sending the last records", producer.flush()).await;
             }
@@ -152,10 +152,10 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
             exit = signals.next() => ended = Ok(Some(exit)),
         }
     }
-    let Sending { outcomes, accepted, has_sync_failure, .. } = sending;
+    let SendLoop { outcomes, accepted, has_sync_failure, .. } = sending;
     let is_interrupted = matches!(ended, Ok(Some(_)));
     let is_closed = tokio::select! {
-        _ = producer.close(if is_interrupted { HURRY } else { CLOSE_WITHIN }) => true,
+        _ = producer.close(if is_interrupted { INTERRUPT_TIMEOUT } else { CLOSE_TIMEOUT }) => true,
         // A second Ctrl-C ends the tool immediately.
         _ = signals.next() => false,
     };
@@ -187,14 +187,14 @@ struct Outcomes {
     failed: AtomicU64,
     /// The line and the error of the first record that failed.
     first: Mutex<Option<(u64, ClientError)>>,
-    news: Notify,
+    failure_signal: Notify,
 }
 
 impl Outcomes {
     fn fail(&self, line: u64, error: ClientError) {
         self.failed.fetch_add(1, Ordering::Relaxed);
         self.first.lock().get_or_insert((line, error));
-        self.news.notify_one();
+        self.failure_signal.notify_one();
     }
 
     fn failed(&self) -> u64 {
@@ -224,13 +224,13 @@ impl Outcomes {
 }
 
 /// Turns lines into records and hands them to the producer.
-struct Sending<'a> {
+struct SendLoop<'a> {
     producer: &'a Producer,
     request: &'a Request,
     /// Whether the input is typed interactively.
     is_typed: bool,
     /// Whether typed lines without a key are sent round-robin. Off if a partitioner is configured.
-    takes_turns: bool,
+    is_round_robin: bool,
     outcomes: Arc<Outcomes>,
     destination: Destination<'a>,
     encoding: Option<Encoding<'a>>,
@@ -258,7 +258,7 @@ struct Sending<'a> {
     clock: SystemClock,
 }
 
-impl<'a> Sending<'a> {
+impl<'a> SendLoop<'a> {
     fn new(
         producer: &'a Producer,
         request: &'a Request,
@@ -266,15 +266,15 @@ impl<'a> Sending<'a> {
         is_typed: bool,
         encoding: Option<Encoding<'a>>,
         progress: Progress,
-    ) -> Sending<'a> {
+    ) -> SendLoop<'a> {
         let outcomes = Arc::<Outcomes>::default();
         let told = Arc::clone(&outcomes);
         producer.set_failure_listener(Arc::new(move |line, error| told.fail(line, error)));
-        Sending {
+        SendLoop {
             producer,
             request,
             is_typed,
-            takes_turns: is_typed && !config.is_set("partitioner.class"),
+            is_round_robin: is_typed && !config.is_set("partitioner.class"),
             outcomes,
             destination: Destination::new(producer, config.millis("max.block.ms"), request.needs_topic),
             by_schema: encoding.as_ref().map_or([false; 2], Encoding::parts),
@@ -328,7 +328,7 @@ impl<'a> Sending<'a> {
             let (key, value) = (key.as_ref().map(String::as_bytes).or(request.key.as_deref()), Some(value.as_bytes()));
             let record = ProducerRecord { topic, partition: *partition, timestamp: *timestamp, key, value, headers: &request.headers };
             self.offer(session, record, None).await?;
-            if self.line.is_multiple_of(SAME_TIME) {
+            if self.line.is_multiple_of(LINES_PER_TIMESTAMP) {
                 // The code above may never have to wait, so this lets the runtime handle signals.
                 tokio::task::yield_now().await;
             }
@@ -344,7 +344,7 @@ impl<'a> Sending<'a> {
             let outcomes = Arc::clone(&self.outcomes);
             let typed = tokio::select! {
                 typed = prompt.next() => typed.context("cannot read from the terminal")?,
-                () = outcomes.news.notified() => {
+                () = outcomes.failure_signal.notified() => {
                     prompt.hide()?;
                     self.report_failures(session);
                     continue;
@@ -357,13 +357,13 @@ impl<'a> Sending<'a> {
             };
             self.read_ms = None;
             match typed {
-                Typed::Line(line) => self.line(session, &line).await?,
-                Typed::TooLong => {
+                PromptInput::Line(line) => self.line(session, &line).await?,
+                PromptInput::TooLong => {
                     self.line += 1;
                     self.too_long(self.line)?;
                 }
-                Typed::End => return Ok(None),
-                Typed::Interrupted => return Ok(Some(Exit::INTERRUPTED)),
+                PromptInput::End => return Ok(None),
+                PromptInput::Interrupted => return Ok(Some(Exit::INTERRUPTED)),
             }
         }
     }
@@ -400,7 +400,7 @@ impl<'a> Sending<'a> {
             let outcomes = Arc::clone(&self.outcomes);
             let block = tokio::select! {
                 block = blocks.next() => block.with_context(unreadable)?,
-                () = outcomes.news.notified(), if session.terminals.stdin && self.request.reads_stdin_lines() => {
+                () = outcomes.failure_signal.notified(), if session.terminals.stdin && self.request.reads_stdin_lines() => {
                     self.report_failures(session);
                     continue;
                 }
@@ -413,7 +413,7 @@ impl<'a> Sending<'a> {
                 ));
             } else if self.line == 0
                 && self.request.checks_lines
-                && let Some(notice) = input::misfit_notice(&block)
+                && let Some(notice) = input::input_format_warning(&block)
             {
                 session.warn(notice);
             }
@@ -487,7 +487,7 @@ impl<'a> Sending<'a> {
         let topic = request.topic.as_deref().unwrap_or_default();
         let key = request.key.as_deref();
         let Request { partition, timestamp, .. } = *request;
-        if self.line.is_multiple_of(SAME_TIME) {
+        if self.line.is_multiple_of(LINES_PER_TIMESTAMP) {
             self.read_ms = None;
         }
         // Editors leave empty lines, and skipping one that does not parse loses no data.
@@ -562,7 +562,7 @@ impl<'a> Sending<'a> {
         // In compatibility mode the producer waits for the topic instead, as in Kafka's tool.
         if !session.compat() && !self.destination.is_known(&record) {
             let source = original.filter(|_| self.request.partition.is_none());
-            let asked = Asked { record, line: self.line, source, original, sent: self.accepted };
+            let asked = PendingRecord { record, line: self.line, source, original, sent: self.accepted };
             self.progress.hide();
             // Boxing this rare call keeps the future small that runs for every record.
             Box::pin(self.destination.check(session, &asked)).await?;
@@ -576,8 +576,8 @@ impl<'a> Sending<'a> {
             Some(Err(failure)) => return self.not_a_record(session, failure.clone().into()),
             None => record,
         };
-        if self.takes_turns && record.key.is_none() && record.partition.is_none() {
-            record.partition = self.destination.in_turn(record.topic);
+        if self.is_round_robin && record.key.is_none() && record.partition.is_none() {
+            record.partition = self.destination.round_robin(record.topic);
         }
         self.accepted += 1;
         let line = self.line;

@@ -20,7 +20,7 @@ use ottla_schema::SchemaType;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::batch::RecordHeader;
 
-use super::generate::{self, Generation};
+use super::generate::{self, GenerateOptions};
 use super::reader::LineReader;
 use super::schemas::{self, Schemas};
 use super::source::{self, STDIN};
@@ -202,7 +202,7 @@ pub(super) enum Input {
     /// Send one tombstone, without reading standard input.
     OneTombstone,
     /// Generate the records, without reading standard input.
-    Generated(Box<Generation>),
+    Generated(Box<GenerateOptions>),
 }
 
 impl Input {
@@ -357,7 +357,7 @@ impl Request {
         }
         let mut of_reader = reader_properties(session, options)?;
         let split = Split::read(options)?;
-        let generation = Generation::read(options)?;
+        let generation = GenerateOptions::read(options)?;
         let model = generation.as_ref().map(|generation| &generation.model);
         let schemas = Schemas::read(session, options, &mut of_reader, confluents, model)?;
         warn_of_unknown(session, &of_reader);
@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn timestamps_are_milliseconds_or_moments() {
+    fn timestamps_are_epoch_millis_or_dates() {
         assert_eq!(timestamp("0"), Ok(0));
         assert_eq!(timestamp("1700000000000"), Ok(1_700_000_000_000));
         assert_eq!(timestamp("2026-01-31T08:30:00Z"), Ok(1_769_848_200_000));

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_stands_before_the_first_separator() {
+    fn key_ends_at_the_first_separator() {
         assert_eq!(parsed(&[KEY], "k\tv\tw"), ok(" | k | v\tw"));
         assert_eq!(parsed(&[KEY], "\tv"), ok(" |  | v"));
         assert_eq!(parsed(&[KEY, ("key.separator", "=>")], "k=>"), ok(" | k | "));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_stand_before_key_and_value() {
+    fn headers_precede_key_and_value() {
         assert_eq!(parsed(&[HEADERS, KEY], "a:1,a:2\tk\tv"), ok("a=1 a=2 | k | v"));
         assert_eq!(parsed(&[HEADERS], "a:b:c,:\tv"), ok("a=b:c = | - | v"));
         assert_eq!(parsed(&[HEADERS], "a:1,,\tv"), ok("a=1 | - | v"));
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn the_marker_stands_for_null() {
+    fn null_marker_is_parsed_as_null() {
         let marker = ("null.marker", "NULL");
         assert_eq!(parsed(&[HEADERS, KEY, marker], "NULL\tNULL\tNULL"), ok(" | - | -"));
         assert_eq!(parsed(&[HEADERS, KEY, marker], "a:NULL\tk\tNULL?"), ok("a=- | k | NULL?"));

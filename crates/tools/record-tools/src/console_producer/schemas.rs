@@ -14,14 +14,14 @@ use ottla_schema::names::in_context_of;
 use ottla_schema::{CodecOptions, SchemaType};
 use ottla_serdes::SubjectNameStrategy;
 use ottla_serdes::internal::{
-    IdPlace, LocalSchema, Part, Publication, RULES_DISABLED, Reference, Registry, Version, is_registry_property, strategy_of_class,
+    IdLocation, LocalSchema, Part, PublishMode, RULES_DISABLED, Reference, Registry, Version, is_registry_property, strategy_of_class,
 };
 
 use super::generate::Model;
 use crate::schema_options::{self, PARTS, Properties, flag_of, take_boolean};
 
 /// The flags that exist for keys and for values, without `key-` or `value-`.
-const OF_PART: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", "message"];
+const PER_PART_FLAGS: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", "message"];
 
 pub(super) fn args() -> Vec<Arg> {
     let registered = [
@@ -58,26 +58,26 @@ pub(super) enum Source {
 
 /// Which schema id is written into each record.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Naming {
+pub(super) enum SchemaIdMode {
     Bare,
     /// The id under which the schema was found in the registry.
     AsFound,
     Id(i32),
     /// The id that the schema has in the subject, or gets when it is registered.
-    Published(Publication),
+    Published(PublishMode),
     /// Use the subject's latest version instead of the given schema.
     Latest,
 }
 
 /// The schema of the keys or of the values.
 #[derive(Clone, Debug)]
-pub(super) struct Choice {
+pub(super) struct SchemaChoice {
     pub(super) source: Source,
-    pub(super) naming: Naming,
+    pub(super) naming: SchemaIdMode,
     pub(super) subject: Option<String>,
     pub(super) strategy: SubjectNameStrategy,
     pub(super) references: Vec<Reference>,
-    pub(super) place: IdPlace,
+    pub(super) place: IdLocation,
     pub(super) codec: CodecOptions,
     /// Whether the schema is only implied, so the data is sent unencoded if its subject is missing.
     pub(super) is_optional: bool,
@@ -86,7 +86,7 @@ pub(super) struct Choice {
 /// The console producer's schema options.
 #[derive(Clone, Debug)]
 pub(super) struct Schemas {
-    pub(super) choices: [Option<Choice>; 2],
+    pub(super) choices: [Option<SchemaChoice>; 2],
     /// The size in bytes of a key that Kafka's serializers write as a number.
     pub(super) key_size: Option<usize>,
     /// The format of Confluent's line reader.
@@ -121,7 +121,7 @@ impl Schemas {
         model: Option<&Model>,
     ) -> anyhow::Result<Option<Schemas>> {
         let folders = schema_options::folders(options)?;
-        let mut has_flags = PARTS.map(|part| OF_PART.iter().any(|name| options.has(&flag_of(part, name))));
+        let mut has_flags = PARTS.map(|part| PER_PART_FLAGS.iter().any(|name| options.has(&flag_of(part, name))));
         let follows_subject = matches!(model, Some(Model::Encoding)) && !has_flags[1];
         has_flags[1] |= follows_subject;
         let has_file = options.has("key-schema") || options.has("value-schema");
@@ -129,7 +129,7 @@ impl Schemas {
         if let Some(flag) = ["bare", "no-register"].into_iter().find(|flag| options.has(flag) && !has_file && format.is_none()) {
             return Err(Usage(format!("--{flag} needs --value-schema FILE or --key-schema FILE")).into());
         }
-        options.conflict("plain-keys", &OF_PART.map(|name| flag_of(Part::Key, name)).each_ref().map(String::as_str))?;
+        options.conflict("plain-keys", &PER_PART_FLAGS.map(|name| flag_of(Part::Key, name)).each_ref().map(String::as_str))?;
         let is_json = options.last("input") == Some("json");
         let is_unasked = format.is_none() && has_flags == [false; 2] && !schema_options::has_registry_flag(options);
         let registry = if is_unasked {
@@ -188,15 +188,15 @@ impl Schemas {
             let choice = match model {
                 // With an explicit registry, register the schema as if it came from --value-schema.
                 Some(Model::Schema(schema)) if part == Part::Value && is_wanted && !has_flags[at] && !is_unasked => {
-                    Some(Choice::of_model(schema, shared))
+                    Some(SchemaChoice::of_model(schema, shared))
                 }
                 _ => choose(options, properties, part, shared, registry.is_some(), is_wanted)?,
             };
-            choices[at] = choice.filter(|_| !is_serialized).map(|choice| Choice { is_optional: is_unasked, ..choice });
+            choices[at] = choice.filter(|_| !is_serialized).map(|choice| SchemaChoice { is_optional: is_unasked, ..choice });
         }
         if choices[0].is_none() && seeks_key_schema {
             match properties.get("topic") {
-                Some(topic) => choices[0] = Some(Choice::of_topics_keys(topic, choices[1].as_ref(), shared)),
+                Some(topic) => choices[0] = Some(SchemaChoice::of_topics_keys(topic, choices[1].as_ref(), shared)),
                 None if session.quiet() => {}
                 None => session.warn("without --topic, keys are sent as they are; --key-subject names their schema"),
             }
@@ -214,31 +214,31 @@ impl Schemas {
     }
 }
 
-impl Choice {
+impl SchemaChoice {
     /// Returns the choice of the schema from which the values are generated.
-    fn of_model(schema: &LocalSchema, shared: Shared) -> Choice {
-        Choice {
+    fn of_model(schema: &LocalSchema, shared: Shared) -> SchemaChoice {
+        SchemaChoice {
             source: Source::Model(schema.clone()),
-            naming: Naming::Published(Publication::Register),
+            naming: SchemaIdMode::Published(PublishMode::Register),
             subject: None,
             strategy: SubjectNameStrategy::TopicName,
             references: Vec::new(),
-            place: IdPlace::Prefix,
+            place: IdLocation::Prefix,
             codec: CodecOptions { validate: shared.validates, ..CodecOptions::default() },
             is_optional: false,
         }
     }
 
     /// Returns the choice of `TOPIC-key`, in the context of the values' subject.
-    fn of_topics_keys(topic: &str, values: Option<&Choice>, shared: Shared) -> Choice {
+    fn of_topics_keys(topic: &str, values: Option<&SchemaChoice>, shared: Shared) -> SchemaChoice {
         let of_values = values.and_then(|values| values.subject.as_deref()).unwrap_or_default();
-        Choice {
+        SchemaChoice {
             source: Source::Version(Version::Latest),
-            naming: Naming::AsFound,
+            naming: SchemaIdMode::AsFound,
             subject: Some(in_context_of(of_values, &format!("{topic}-key"))),
             strategy: SubjectNameStrategy::TopicName,
             references: Vec::new(),
-            place: IdPlace::Prefix,
+            place: IdLocation::Prefix,
             codec: CodecOptions { plain_json: shared.format.is_none(), validate: shared.validates, ..CodecOptions::default() },
             is_optional: true,
         }
@@ -261,7 +261,7 @@ fn find_registry(
     // happens to run. The other flags fail without one.
     let needs_registry = |part: Part| {
         let has = |name: &str| options.has(&flag_of(part, name));
-        has("subject") || (!has("schema") && OF_PART.into_iter().any(has))
+        has("subject") || (!has("schema") && PER_PART_FLAGS.into_iter().any(has))
     };
     let may_look = session.terminals.stdout || follows_subject || options.has("no-register") || PARTS.into_iter().any(needs_registry);
     if named.is_some() || !may_look || own.keys().any(|key| key != RULES_DISABLED) {
@@ -283,9 +283,9 @@ fn choose(
     shared: Shared,
     has_registry: bool,
     is_needed: bool,
-) -> Result<Option<Choice>, Usage> {
+) -> Result<Option<SchemaChoice>, Usage> {
     let name = part.name();
-    let [file_flag, subject_flag, version_flag, id_flag, message_flag] = OF_PART.map(|flag| flag_of(part, flag));
+    let [file_flag, subject_flag, version_flag, id_flag, message_flag] = PER_PART_FLAGS.map(|flag| flag_of(part, flag));
     options.conflict(&version_flag, &[file_flag.as_str(), id_flag.as_str()])?;
     options.conflict(&subject_flag, &[id_flag.as_str()])?;
     let mut take = |key: &str| properties.remove(&format!("{name}.{key}"));
@@ -300,8 +300,8 @@ fn choose(
         None => SubjectNameStrategy::TopicName,
     };
     let place = match take("schema.id.serializer").as_deref().map(str::trim) {
-        None | Some("io.confluent.kafka.serializers.schema.id.PrefixSchemaIdSerializer") => IdPlace::Prefix,
-        Some("io.confluent.kafka.serializers.schema.id.HeaderSchemaIdSerializer") => IdPlace::Header(part),
+        None | Some("io.confluent.kafka.serializers.schema.id.PrefixSchemaIdSerializer") => IdLocation::Prefix,
+        Some("io.confluent.kafka.serializers.schema.id.HeaderSchemaIdSerializer") => IdLocation::Header(part),
         Some(class) => return Err(unsupported("schema.id.serializer", class)),
     };
     let subject = options.value(&subject_flag)?.map(str::to_owned);
@@ -312,21 +312,21 @@ fn choose(
     };
     // As in Confluent's serializers, registering comes before `use.schema.id` and the latest version.
     let of_local = match shared.used_id {
-        _ if !has_registry && subject.is_none() && shared.registers => Naming::Bare,
-        _ if shared.registers => Naming::Published(Publication::Register),
-        Some(id) => Naming::Id(id),
-        None if shared.uses_latest => Naming::Latest,
-        None => Naming::Published(Publication::LookUp),
+        _ if !has_registry && subject.is_none() && shared.registers => SchemaIdMode::Bare,
+        _ if shared.registers => SchemaIdMode::Published(PublishMode::Register),
+        Some(id) => SchemaIdMode::Id(id),
+        None if shared.uses_latest => SchemaIdMode::Latest,
+        None => SchemaIdMode::Published(PublishMode::LookUp),
     };
     let (source, naming) = match (options.value(&file_flag)?, id, by_property) {
-        (Some(path), id, _) => (Source::File(path.to_owned()), id.map_or(of_local, Naming::Id)),
-        (None, Some(id), _) => (Source::Id(id), Naming::AsFound),
+        (Some(path), id, _) => (Source::File(path.to_owned()), id.map_or(of_local, SchemaIdMode::Id)),
+        (None, Some(id), _) => (Source::Id(id), SchemaIdMode::AsFound),
         (None, None, Some(source)) if !options.has(&version_flag) => (source, of_local),
         _ if !is_needed => return Ok(None),
         _ => match shared.used_id {
-            Some(id) => (Source::Id(id), Naming::AsFound),
+            Some(id) => (Source::Id(id), SchemaIdMode::AsFound),
             None if shared.format.is_none() || shared.uses_latest || subject.is_some() || options.has(&version_flag) => {
-                (Source::Version(version), Naming::AsFound)
+                (Source::Version(version), SchemaIdMode::AsFound)
             }
             None => {
                 let or = if part == Part::Key { ", or key.serializer" } else { "" };
@@ -336,11 +336,11 @@ fn choose(
     };
     // `use.schema.id` replaces the given schema, which need only be compatible with it.
     let (source, naming) = match naming {
-        Naming::Id(used) if id.is_none() => (Source::Id(used), Naming::AsFound),
+        SchemaIdMode::Id(used) if id.is_none() => (Source::Id(used), SchemaIdMode::AsFound),
         _ => (source, naming),
     };
     let codec = CodecOptions { plain_json: shared.format.is_none(), message, validate: shared.validates, ..CodecOptions::default() };
-    Ok(Some(Choice { source, naming, subject, strategy, references, place, codec, is_optional: false }))
+    Ok(Some(SchemaChoice { source, naming, subject, strategy, references, place, codec, is_optional: false }))
 }
 
 fn number(name: &str, text: &str) -> Result<i32, Usage> {

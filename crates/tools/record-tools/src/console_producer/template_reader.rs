@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_taken_apart_as_it_was_put_together() {
+    fn line_is_parsed_by_the_template_that_printed_it() {
         assert_eq!(parsed("%k:%s\\n", "a:b:c"), Ok("-|-|-|a|b:c|".into()));
         assert_eq!(parsed("%t [%p] %o %T %h: %k = %s", "t [3] 17 1700000000000 a=1,b: k = v"), Ok("t|3|1700000000000|k|v|a=1 b=-".into()));
         assert_eq!(parsed("<%k|%s>\\n", "<|a>b>"), Ok("-|-|-||a>b|".into()));
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn other_lines_are_refused() {
+    fn lines_not_matching_the_template_are_rejected() {
         assert_eq!(parsed("%k:%s\\n", "none"), Err("line 3 is not %k:%s: 'none'".into()));
         assert_eq!(parsed("<%s>", "a>"), Err("line 3 is not <%s>: 'a>'".into()));
         assert_eq!(parsed("%p %s", "x v"), Err("line 3: %p is 'x', not a number".into()));
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_has_to_tell_where_fields_end() {
+    fn template_needs_separators_between_fields() {
         assert_eq!(parsed("%k%s", ""), Err("--format: %k%s needs a separator after %k".into()));
         assert_eq!(parsed("%k\\n%s", ""), Err("--format: each line is a record, so \\n can only be at the end".into()));
         assert_eq!(parsed("%k\\n", ""), Err("--format: %s, the value, is missing".into()));

@@ -24,7 +24,7 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_client::admin::Admin;
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::share_consumer::{AcknowledgeType, ShareConsumer, ShareConsumerError, ShareRecord};
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataResponse;
@@ -32,24 +32,24 @@ use tokio::time::Instant;
 
 use super::console_consumer::decoding::Decoding;
 use super::console_consumer::progress::Progress;
-use super::console_consumer::reading::{End, explained};
-use super::console_consumer::stop::{Ending, Stop};
+use super::console_consumer::reading::{EndReason, explained};
+use super::console_consumer::stop::{StopReason, Stop};
 use super::console_consumer::writer::Writer;
-use super::console_consumer::{CLOSING, CLOSING_SOON, conclude};
+use super::console_consumer::{CLOSE_TIMEOUT, QUICK_CLOSE_TIMEOUT, conclude};
 use crate::to_print::ToPrint;
 use options::Request;
 
 pub const TOOL: Tool = Tool { name: "kafka-console-share-consumer", parser: Parser::Jopt, command: options::command, run };
 
 /// The longest wait if there is no time limit.
-const LONG: Duration = Duration::from_secs(3600);
+const MAX_POLL_WAIT: Duration = Duration::from_secs(3600);
 /// The time after which the user gets a notice if the group has read nothing.
 const NOTICE_AFTER: Duration = Duration::from_secs(8);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let mut request = match Request::read(session, options) {
         Ok(request) => request,
-        Err(error) if session.compat() => return Err(connect::in_kafkas_words(error)),
+        Err(error) if session.compat() => return Err(connect::to_kafka_error(error)),
         Err(error) => return Err(error),
     };
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
@@ -72,44 +72,44 @@ pub fn unwrapped(error: ShareConsumerError) -> anyhow::Error {
 async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<Decoding>>) -> anyhow::Result<Exit> {
     let stop = Stop::listen()?;
     let connected = tokio::select! {
-        consumer = connect::reach_within::<ShareConsumer>(session, &request.config, request.timeout) => consumer,
-        ending = stop.wait() => return conclude(session, request.systest_events, 0, End::Stopped(ending)),
+        consumer = connect::connect_within::<ShareConsumer>(session, &request.config, request.timeout) => consumer,
+        ending = stop.wait() => return conclude(session, request.systest_events, 0, EndReason::Stopped(ending)),
     };
     let consumer = match connected.map_err(unwrapped) {
         Ok(consumer) => consumer,
-        Err(error) => return crate::console_consumer::unreached(session, request.systest_events, error),
+        Err(error) => return crate::console_consumer::exit_unreachable(session, request.systest_events, error),
     };
-    let _printing = session.tell_of_lost_brokers(consumer.cluster());
+    let _printing = session.report_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
     let mut reading =
-        Reading { request, consumer: &consumer, stop: &stop, decoding, count: 0, buffer: Vec::new(), released: BTreeSet::new() };
+        ReadLoop { request, consumer: &consumer, stop: &stop, decoding, count: 0, buffer: Vec::new(), released: BTreeSet::new() };
     let mut end = reading.run(session, &mut writer).await;
     let count = reading.count;
     let hurry = async {
         stop.wait().await;
-        tokio::time::sleep(CLOSING_SOON).await;
+        tokio::time::sleep(QUICK_CLOSE_TIMEOUT).await;
     };
     tokio::select! {
-        () = consumer.close(CLOSING) => {}
+        () = consumer.close(CLOSE_TIMEOUT) => {}
         () = hurry => session.warn("the broker did not respond, so the last records may be delivered again"),
-        () = stop.wait_for_second_signal() => end = End::Stopped(Ending::Again),
+        () = stop.wait_for_second_signal() => end = EndReason::Stopped(StopReason::SecondSignal),
     }
     tokio::select! {
         (out, result) = writer.finish() => {
             session.out = out;
             match result {
                 Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => end = End::Stopped(Ending::HangUp),
-                Err(error) => end = End::Failed(anyhow::Error::from(error).context("cannot write to standard output")),
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => end = EndReason::Stopped(StopReason::HangUp),
+                Err(error) => end = EndReason::Failed(anyhow::Error::from(error).context("cannot write to standard output")),
             }
         }
-        () = stop.wait_for_second_signal() => end = End::Stopped(Ending::Again),
+        () = stop.wait_for_second_signal() => end = EndReason::Stopped(StopReason::SecondSignal),
     }
     conclude(session, request.systest_events, count, end)
 }
 
 /// The state of reading, from the first poll to the end.
-struct Reading<'a> {
+struct ReadLoop<'a> {
     request: &'a Request,
     consumer: &'a ShareConsumer,
     stop: &'a Stop,
@@ -121,9 +121,9 @@ struct Reading<'a> {
     released: BTreeSet<(i32, i64)>,
 }
 
-impl Reading<'_> {
+impl ReadLoop<'_> {
     /// Reads until there is a reason to end, and returns that reason.
-    async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> End {
+    async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> EndReason {
         let mut progress = Progress::new(session, false);
         let Err(end) = self.try_run(session, writer, &mut progress).await;
         progress.hide();
@@ -133,16 +133,16 @@ impl Reading<'_> {
         end
     }
 
-    async fn try_run(&mut self, session: &mut Session, writer: &mut Writer, progress: &mut Progress) -> Result<Infallible, End> {
+    async fn try_run(&mut self, session: &mut Session, writer: &mut Writer, progress: &mut Progress) -> Result<Infallible, EndReason> {
         let stop = self.stop;
         let is_missing = tokio::select! {
             missing = self.topic_is_missing(session) => missing?,
-            ending = stop.wait() => return Err(End::Stopped(ending)),
+            ending = stop.wait() => return Err(EndReason::Stopped(ending)),
         };
         if let Some(decoding) = &self.decoding {
             tokio::select! {
-                checked = decoding.check_registry(&self.request.topic) => checked.map_err(End::Failed)?,
-                ending = stop.wait() => return Err(End::Stopped(ending)),
+                checked = decoding.check_registry(&self.request.topic) => checked.map_err(EndReason::Failed)?,
+                ending = stop.wait() => return Err(EndReason::Stopped(ending)),
             }
         }
         self.consumer.subscribe([self.request.topic.as_str()]);
@@ -150,17 +150,17 @@ impl Reading<'_> {
         let mut is_told = session.compat() || session.quiet() || !session.terminals.stderr || is_missing;
         loop {
             if self.is_enough() {
-                return Err(End::Done);
+                return Err(EndReason::Done);
             }
-            let left = self.request.timeout.map_or(LONG, |timeout| timeout.saturating_sub(idle_since.elapsed()));
+            let left = self.request.timeout.map_or(MAX_POLL_WAIT, |timeout| timeout.saturating_sub(idle_since.elapsed()));
             if left.is_zero() {
-                return Err(End::Idle);
+                return Err(EndReason::Idle);
             }
             let records = tokio::select! {
                 records = self.consumer.poll(if is_told { left } else { left.min(NOTICE_AFTER) }) => records,
-                ending = stop.wait() => return Err(End::Stopped(ending)),
+                ending = stop.wait() => return Err(EndReason::Stopped(ending)),
             };
-            let records = records.map_err(|error| End::Failed(unwrapped(error)))?;
+            let records = records.map_err(|error| EndReason::Failed(unwrapped(error)))?;
             if records.is_empty() {
                 if !is_told && self.count == 0 {
                     is_told = true;
@@ -184,7 +184,7 @@ impl Reading<'_> {
 
     /// Returns whether the topic does not exist, and tells the user. The broker informs the group
     /// when the topic is created.
-    async fn topic_is_missing(&self, session: &mut Session) -> Result<bool, End> {
+    async fn topic_is_missing(&self, session: &mut Session) -> Result<bool, EndReason> {
         let topic = &self.request.topic;
         let cluster = self.consumer.cluster();
         if session.compat() {
@@ -202,7 +202,7 @@ impl Reading<'_> {
         let near = near.map(|near| format!("did you mean '{near}'?"));
         if self.request.timeout.is_some() {
             let failure = Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition);
-            return Err(End::Failed(near.map_or(failure.clone(), |near| failure.advise(near)).into()));
+            return Err(EndReason::Failed(near.map_or(failure.clone(), |near| failure.advise(near)).into()));
         }
         let near = near.map(|near| format!("; {near}")).unwrap_or_default();
         session.warn(format_args!("topic '{topic}' does not exist yet, waiting for it{near}"));
@@ -216,7 +216,7 @@ impl Reading<'_> {
         writer: &mut Writer,
         records: &[ShareRecord],
         progress: &mut Progress,
-    ) -> Result<(), End> {
+    ) -> Result<(), EndReason> {
         let mut decided: Vec<(&ShareRecord, AcknowledgeType)> = Vec::new();
         let already_printed = self.count;
         let mut failed = None;
@@ -239,8 +239,8 @@ impl Reading<'_> {
                 Some(decoding) => {
                     failed = tokio::select! {
                         biased;
-                        decoded = decoding.decode_waiting(&to_print) => decoded.err().map(End::Failed),
-                        ending = stop.wait() => Some(End::Stopped(ending)),
+                        decoded = decoding.decode_waiting(&to_print) => decoded.err().map(EndReason::Failed),
+                        ending = stop.wait() => Some(EndReason::Stopped(ending)),
                     };
                     if failed.is_some() {
                         break;
@@ -260,7 +260,7 @@ impl Reading<'_> {
                     }
                     let error = explained(&to_print, error);
                     if !self.request.reject_on_error {
-                        failed = Some(End::Failed(error));
+                        failed = Some(EndReason::Failed(error));
                         break;
                     }
                     session.warn(format_args!("rejected: {}", one_line(&error)));
@@ -272,17 +272,17 @@ impl Reading<'_> {
         let writing = async { writer.send(&mut self.buffer).await.is_ok() && writer.drain().await.is_ok() };
         tokio::select! {
             written = writing => if !written {
-                return Err(End::Stopped(Ending::HangUp));
+                return Err(EndReason::Stopped(StopReason::HangUp));
             },
-            () = stop.wait_for_second_signal() => return Err(End::Stopped(Ending::Again)),
+            () = stop.wait_for_second_signal() => return Err(EndReason::Stopped(StopReason::SecondSignal)),
         }
         progress.add(self.count - already_printed, bytes);
         for (record, acknowledge_type) in decided {
-            self.consumer.acknowledge(record, acknowledge_type).map_err(|error| End::Failed(unwrapped(error)))?;
+            self.consumer.acknowledge(record, acknowledge_type).map_err(|error| EndReason::Failed(unwrapped(error)))?;
         }
         if has_come_again && failed.is_none() {
             session.warn("released records are being redelivered; stopping before they reach the delivery limit");
-            return Err(End::Done);
+            return Err(EndReason::Done);
         }
         failed.map_or(Ok(()), Err)
     }

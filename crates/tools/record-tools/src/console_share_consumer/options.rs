@@ -197,11 +197,11 @@ mod tests {
     fn read(line: &str) -> Result<Request, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|error| error.0)?;
-        Request::read(&mut Session::unheard(BTreeMap::new()), &options).map_err(|error| error.to_string())
+        Request::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn the_group_may_stand_in_several_places_if_they_agree() {
+    fn group_ids_from_flags_and_properties_must_agree() {
         let base = "--bootstrap-server h:1 --topic t";
         assert_eq!(read(base).map(|request| request.group), Ok("console-share-consumer".to_owned()));
         let both = format!("{base} --group g --command-property group.id=g");
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn what_becomes_of_the_records_is_one_thing() {
+    fn reject_and_release_are_mutually_exclusive() {
         let base = "--bootstrap-server h:1 --topic t";
         let asked = |flags: &str| read(&format!("{base}{flags}")).map(|request| request.acknowledge_type);
         assert_eq!(asked(""), Ok(AcknowledgeType::Accept));

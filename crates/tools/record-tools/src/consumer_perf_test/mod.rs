@@ -40,9 +40,9 @@ const POLL: Duration = Duration::from_millis(100);
 /// The minimum interval between redraws of the progress line.
 const SHOW_EVERY: Duration = Duration::from_millis(100);
 /// The time limit for committing offsets and leaving the group.
-const CLOSE_WITHIN: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The close timeout after the user has pressed Ctrl-C.
-const HURRY: Duration = Duration::from_millis(1500);
+const QUICK_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 const MIB: f64 = 1_048_576.0;
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
@@ -58,7 +58,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 /// Measures how long this member of the group had no partitions.
-struct Joining {
+struct RebalanceTimer {
     assigned: HashSet<TopicPartition>,
     since: Instant,
     total: Duration,
@@ -66,8 +66,8 @@ struct Joining {
     window: Duration,
 }
 
-impl Joining {
-    fn hear(&mut self, event: &RebalanceEvent) {
+impl RebalanceTimer {
+    fn on_rebalance(&mut self, event: &RebalanceEvent) {
         match event {
             RebalanceEvent::Assigned(partitions) => {
                 if self.assigned.is_empty() {
@@ -97,14 +97,14 @@ struct Count {
 
 /// The records that were read during a period.
 #[derive(Clone, Copy, Debug)]
-struct Stretch {
+struct PeriodStats {
     count: Count,
     elapsed: Duration,
     /// The part of `elapsed` during which there were no partitions.
     joining: Duration,
 }
 
-impl Stretch {
+impl PeriodStats {
     fn fetching(&self) -> Duration {
         self.elapsed.saturating_sub(self.joining)
     }
@@ -166,12 +166,12 @@ async fn test(session: &mut Session, request: &Request, signals: &mut Signals) -
         consumer = connect(session, request) => consumer?,
         exit = signals.next() => return Ok(exit),
     };
-    let _printing = session.tell_of_lost_brokers(consumer.cluster());
+    let _printing = session.report_lost_brokers(consumer.cluster());
     let (started, started_at) = (Instant::now(), Zoned::now());
-    let joining = Joining { assigned: HashSet::new(), since: started, total: Duration::ZERO, window: Duration::ZERO };
+    let joining = RebalanceTimer { assigned: HashSet::new(), since: started, total: Duration::ZERO, window: Duration::ZERO };
     let joining = Arc::new(Mutex::new(joining));
     let listening = Arc::clone(&joining);
-    consumer.set_rebalance_listener(Box::new(move |event| listening.lock().hear(event)));
+    consumer.set_rebalance_listener(Box::new(move |event| listening.lock().on_rebalance(event)));
     match &request.topics {
         Topics::One(topic) => consumer.subscribe([topic.as_str()]),
         Topics::Matching(pattern) => consumer.subscribe_pattern(pattern),
@@ -189,10 +189,10 @@ async fn test(session: &mut Session, request: &Request, signals: &mut Signals) -
     }
     let interrupted = ended?;
     let timed_out = count.records < request.records && interrupted.is_none();
-    let all = Stretch { count, elapsed, joining: joining.lock().total };
+    let all = PeriodStats { count, elapsed, joining: joining.lock().total };
     conclude(session, request, all, &started_at, timed_out)?;
     tokio::select! {
-        closed = consumer.close(if interrupted.is_some() { HURRY } else { CLOSE_WITHIN }) => match closed.map_err(connect::unwrapped) {
+        closed = consumer.close(if interrupted.is_some() { QUICK_CLOSE_TIMEOUT } else { CLOSE_TIMEOUT }) => match closed.map_err(connect::unwrapped) {
             Err(error) if interrupted.is_none() => return Err(error.context("the offsets were not committed")),
             Ok(()) | Err(_) => {}
         },
@@ -205,7 +205,7 @@ async fn test(session: &mut Session, request: &Request, signals: &mut Signals) -
     }
 }
 
-fn conclude(session: &mut Session, request: &Request, all: Stretch, started_at: &Zoned, timed_out: bool) -> anyhow::Result<()> {
+fn conclude(session: &mut Session, request: &Request, all: PeriodStats, started_at: &Zoned, timed_out: bool) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         let mut result = all.to_json("total");
         result["startTime"] = json!(started_at.timestamp().to_string());
@@ -239,7 +239,7 @@ fn conclude(session: &mut Session, request: &Request, all: Stretch, started_at: 
 /// Connects, and checks that the topic exists.
 async fn connect(session: &mut Session, request: &Request) -> anyhow::Result<Consumer> {
     let consumer =
-        connect::reach_or_begin::<Consumer>(session, &request.config, Some(request.timeout)).await.map_err(connect::unwrapped)?;
+        connect::connect_or_defer::<Consumer>(session, &request.config, Some(request.timeout)).await.map_err(connect::unwrapped)?;
     if let (Topics::One(topic), false) = (&request.topics, session.compat()) {
         match consumer.partitions_for(topic).await.map_err(connect::unwrapped) {
             Ok(_) => {}
@@ -262,7 +262,7 @@ fn progress(session: &Session, records: u64) -> Option<ProgressBar> {
 struct Reading<'a> {
     request: &'a Request,
     consumer: &'a Consumer,
-    joining: &'a Mutex<Joining>,
+    joining: &'a Mutex<RebalanceTimer>,
     count: Count,
 }
 
@@ -289,7 +289,7 @@ impl Reading<'_> {
                 let joining = std::mem::take(&mut self.joining.lock().window);
                 if self.request.detailed {
                     let count = Count { records: self.count.records - before.records, bytes: self.count.bytes - before.bytes };
-                    let stretch = Stretch { count, elapsed, joining };
+                    let stretch = PeriodStats { count, elapsed, joining };
                     // `suspend` prints above the progress bar without leaving a stale copy of it.
                     match progress {
                         Some(bar) => bar.suspend(|| self.window(session, &stretch))?,
@@ -301,7 +301,7 @@ impl Reading<'_> {
             if let Some(bar) = progress
                 && now - shown >= SHOW_EVERY
             {
-                let all = Stretch { count: self.count, elapsed: began.elapsed(), joining: Duration::ZERO };
+                let all = PeriodStats { count: self.count, elapsed: began.elapsed(), joining: Duration::ZERO };
                 let (mib, records) = all.rates(all.elapsed);
                 bar.set_position(self.count.records);
                 bar.set_message(format!("{} records/s, {} MB/s", fixed(records, 0), fixed(mib, 1)));
@@ -312,7 +312,7 @@ impl Reading<'_> {
         Ok(())
     }
 
-    fn window(&self, session: &mut Session, window: &Stretch) -> anyhow::Result<()> {
+    fn window(&self, session: &mut Session, window: &PeriodStats) -> anyhow::Result<()> {
         if session.format() == Format::Json {
             print_json(session, &window.to_json("window"))?;
         } else {
@@ -330,11 +330,11 @@ mod tests {
     #[test]
     fn columns_are_kafkas() {
         let count = Count { records: 300, bytes: 3 << 20 };
-        let stretch = Stretch { count, elapsed: Duration::from_secs(2), joining: Duration::from_millis(500) };
+        let stretch = PeriodStats { count, elapsed: Duration::from_secs(2), joining: Duration::from_millis(500) };
         assert_eq!(stretch.columns(count), "3.0000, 1.5000, 300, 150.0000, 500, 1500, 2.0000, 200.0000");
         let all = Count { records: 900, bytes: 9 << 20 };
         assert_eq!(stretch.columns(all), "9.0000, 1.5000, 900, 150.0000, 500, 1500, 2.0000, 200.0000");
-        let joining_only = Stretch { joining: Duration::from_secs(3), ..stretch };
+        let joining_only = PeriodStats { joining: Duration::from_secs(3), ..stretch };
         assert!(joining_only.columns(count).ends_with(", 3000, 0, 0.0000, 0.0000"));
         let json = stretch.to_json("window");
         assert_eq!((&json["fetchSeconds"], &json["fetchRecordsPerSecond"]), (&json!(1.5), &json!(200.0)));
@@ -342,18 +342,18 @@ mod tests {
     }
 
     #[test]
-    fn joining_lasts_until_there_is_a_partition() {
+    fn rebalance_time_counts_until_a_partition_is_assigned() {
         let partition = |number| TopicPartition::new("t", number);
         let since = Instant::now().checked_sub(Duration::from_secs(5)).expect("the machine runs for longer");
-        let mut joining = Joining { assigned: HashSet::new(), since, total: Duration::ZERO, window: Duration::ZERO };
-        joining.hear(&RebalanceEvent::Assigned(vec![partition(0)]));
+        let mut joining = RebalanceTimer { assigned: HashSet::new(), since, total: Duration::ZERO, window: Duration::ZERO };
+        joining.on_rebalance(&RebalanceEvent::Assigned(vec![partition(0)]));
         assert!(joining.total >= Duration::from_secs(5));
         let total = joining.total;
-        joining.hear(&RebalanceEvent::Assigned(vec![partition(1)]));
-        joining.hear(&RebalanceEvent::Revoked(vec![partition(0)]));
-        joining.hear(&RebalanceEvent::Assigned(vec![partition(0)]));
+        joining.on_rebalance(&RebalanceEvent::Assigned(vec![partition(1)]));
+        joining.on_rebalance(&RebalanceEvent::Revoked(vec![partition(0)]));
+        joining.on_rebalance(&RebalanceEvent::Assigned(vec![partition(0)]));
         assert_eq!(joining.total, total, "it had one all the time");
-        joining.hear(&RebalanceEvent::Lost(vec![partition(0), partition(1)]));
+        joining.on_rebalance(&RebalanceEvent::Lost(vec![partition(0), partition(1)]));
         assert!(joining.since > since && joining.assigned.is_empty());
     }
 }

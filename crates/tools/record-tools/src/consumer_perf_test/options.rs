@@ -178,7 +178,7 @@ mod tests {
     fn read(line: &str) -> Result<Request, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|error| error.0)?;
-        Request::read(&mut Session::unheard(BTreeMap::new()), &options).map_err(|error| error.to_string())
+        Request::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
     }
 
     fn refused(line: &str) -> String {
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_one_source_and_one_count() {
+    fn exactly_one_topic_option_and_record_count_are_required() {
         assert_eq!(refused("--topic t"), "--bootstrap-server is missing");
         let servers = "--bootstrap-server h:1";
         let with = |more: &str| refused(&format!("{servers} {more}"));
@@ -208,13 +208,13 @@ mod tests {
             // The tools print the current time, which has a region and a year that jiff knows.
             let Ok(moment) = jiff::Timestamp::from_millisecond(ms).and_then(|time| time.in_tz(&zone)) else { continue };
             let words = ["--bootstrap-server", "h:1", "--topic", "t", "--num-records", "1", "--date-format", &pattern].map(str::to_owned);
-            let request = Request::read(&mut Session::unheard(BTreeMap::new()), &Options::parse(command(), &words, false).unwrap());
+            let request = Request::read(&mut Session::for_test(BTreeMap::new()), &Options::parse(command(), &words, false).unwrap());
             assert_eq!(request.ok().map(|request| request.date_format.format_zoned(&moment)), text, "{line}");
         }
     }
 
     #[test]
-    fn what_no_flag_says_a_property_may() {
+    fn properties_apply_when_flags_are_absent() {
         let request = read("--bootstrap-server h:1 --topic t --num-records 1").unwrap();
         assert!(request.config.string("group.id").is_some_and(|group| group.starts_with("perf-consumer-")));
         assert_eq!(request.config.string("auto.offset.reset"), Some("earliest"));

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_said_in_its_place() {
+    fn undecodable_record_is_shown_as_its_error() {
         let offsets = Decoder::Coordinator(Coordinator::Group);
         let key = OffsetCommitKey { group: "g".into(), topic: "t".into(), partition: 2, ..Default::default() };
         let shown = "{\"type\":\"1\",\"data\":{\"group\":\"g\",\"topic\":\"t\",\"partition\":2}}";
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_need_their_bytes() {
+    fn numeric_decoders_check_the_length() {
         let numbers = Decoder::Bytes { key: BytesDecoder::Integer, value: BytesDecoder::Long };
         let long = Bytes::copy_from_slice(&(-3i64).to_be_bytes());
         assert_eq!(plain(numbers, Some(Bytes::from_static(&[0, 0, 1, 0, 9])), Some(long)), (Some("256".into()), Some("-3".into())));

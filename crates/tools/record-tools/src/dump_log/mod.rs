@@ -151,10 +151,10 @@ impl Dump<'_> {
     /// Records a problem, which is printed after all files.
     fn problem(&mut self, heading: String, line: String) {
         // Without a limit, a log with many gaps would use all memory.
-        const MOST: usize = 10_000;
+        const MAX_PROBLEMS: usize = 10_000;
         match self.problems.iter_mut().find(|(known, _)| *known == heading) {
-            Some((_, lines)) if lines.len() == MOST => lines.push("  and more".to_owned()),
-            Some((_, lines)) if lines.len() > MOST => {}
+            Some((_, lines)) if lines.len() == MAX_PROBLEMS => lines.push("  and more".to_owned()),
+            Some((_, lines)) if lines.len() > MAX_PROBLEMS => {}
             Some((_, lines)) => lines.push(line),
             None => self.problems.push((heading, vec![line])),
         }

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_that_kafka_wrote_are_shown_in_its_words() {
+    fn remote_log_records_print_as_in_kafka() {
         // These are the bytes and the text of `RemoteLogMetadataSerde` in Kafka 4.3.0.
         let record = RemotePartitionDeleteMetadataRecord {
             topic_id_partition: remote_partition_delete_metadata_record::TopicIdPartitionEntry {

@@ -62,7 +62,7 @@ async fn test(session: &mut Session, request: &Request) -> anyhow::Result<Exit> 
     session.warn_of_config(warnings);
     let consumer = connect::reach::<Consumer>(session, &request.consumer).await.map_err(connect::unwrapped)?;
     let producer = connect::reach::<Producer>(session, &request.producer).await?;
-    let _printing = session.tell_of_lost_brokers(producer.cluster());
+    let _printing = session.report_lost_brokers(producer.cluster());
     if !consumer.list_topics().await.map_err(connect::unwrapped)?.contains(&request.topic) {
         create_topic(session, request).await?;
     }
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_record_that_was_sent_will_do() {
+    fn received_record_must_match_the_sent_one() {
         let header = RecordHeader { key: "h".into(), value: None };
         let checked =
             |received: &[ConsumerRecord], headers: &[RecordHeader]| check(received, b"k", b"v", headers).map_err(|failure| failure.message);

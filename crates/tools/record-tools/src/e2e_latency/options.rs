@@ -180,7 +180,7 @@ mod tests {
     fn read(line: &str) -> Result<Request, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|error| error.0)?;
-        Request::read(&mut Session::unheard(BTreeMap::new()), &options).map_err(|error| error.to_string())
+        Request::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
     }
 
     const NAMED: &str = "--bootstrap-server h:1 --topic t --num-records 5 --producer-acks all --record-size 7";
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn former_words_mean_the_same_as_names() {
+    fn legacy_positional_arguments_match_named_flags() {
         for line in [NAMED, "h:1 t 5 all 7"] {
             let request = read(line).unwrap();
             assert_eq!((request.topic.as_str(), request.records, request.record_size), ("t", 5, 7));

@@ -42,13 +42,13 @@ pub const TOOL: Tool = Tool { name: "kafka-producer-perf-test", parser: Parser::
 
 /// How often to check whether a window is over.
 const TICK: Duration = Duration::from_millis(100);
-/// The send loop yields for signals and reports after this many records, or after [`NAP`].
-const TURN: u64 = 64;
-const NAP: Duration = Duration::from_millis(20);
+/// The send loop yields for signals and reports after this many records, or after [`YIELD_INTERVAL`].
+const YIELD_EVERY: u64 = 64;
+const YIELD_INTERVAL: Duration = Duration::from_millis(20);
 /// The time limit for closing connections after everything is delivered.
-const CLOSE_WITHIN: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for delivering records after Ctrl-C.
-const HURRY: Duration = Duration::from_millis(1500);
+const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let (request, config) = Request::read(session, options)?;
@@ -68,12 +68,12 @@ struct Failures {
 }
 
 /// The delivery results that the producer's task collects.
-struct Told {
+struct Deliveries {
     report: Mutex<Report>,
     failures: Mutex<Failures>,
 }
 
-impl Told {
+impl Deliveries {
     fn report(&self) -> MutexGuard<'_, Report> {
         self.report.lock()
     }
@@ -95,7 +95,7 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
         producer = start(session, request, config) => producer?,
         exit = signals.next() => return Ok(exit),
     };
-    let _printing = session.tell_of_lost_brokers(producer.cluster());
+    let _printing = session.report_lost_brokers(producer.cluster());
     if request.warmup > 0 && session.format() != Format::Json {
         let notice = "records. Steady state results will print after the complete test summary.";
         writeln!(session.out, "Warmup first {} {notice}", request.warmup)?;
@@ -103,10 +103,10 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
     }
     let mut source = Source::new(request, config, session.compat());
     let started = Instant::now();
-    let told = Arc::new(Told { report: Mutex::new(Report::new(started, source.sizes())), failures: Mutex::default() });
-    let listening = Arc::clone(&told);
+    let deliveries = Arc::new(Deliveries { report: Mutex::new(Report::new(started, source.sizes())), failures: Mutex::default() });
+    let listening = Arc::clone(&deliveries);
     producer.set_delivery_listener(Arc::new(move |tags| listening.report().delivered(Instant::now(), tags)));
-    let listening = Arc::clone(&told);
+    let listening = Arc::clone(&deliveries);
     producer.set_failure_listener(Arc::new(move |_, error| listening.fail(error)));
 
     let progress = Progress::new(session, request.records);
@@ -114,7 +114,7 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
     let ended = {
         let pace = Pace { started, rate: request.rate, from_due: !session.compat() };
         let sending = async {
-            let outcome = send(&producer, request, &mut source, &told, &pace, &mut offered).await;
+            let outcome = send(&producer, request, &mut source, &deliveries, &pace, &mut offered).await;
             producer.flush().await;
             outcome
         };
@@ -128,8 +128,8 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
                 outcome = &mut sending => break outcome.map(|()| None),
                 exit = signals.next() => break Ok(Some(exit)),
                 _ = ticks.tick() => {
-                    progress.show(&told);
-                    progress.above(|| window(session, &told, request.reporting_interval))?;
+                    progress.show(&deliveries);
+                    progress.above(|| window(session, &deliveries, request.reporting_interval))?;
                 }
             }
         }
@@ -150,22 +150,22 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
                 Ok(()) | Err(ClientError::Transaction(TransactionError::InvalidState(_))) => {}
                 Err(error) => session.warn_of(&anyhow::Error::from(error).context("a transaction was not committed")),
             },
-            () = tokio::time::sleep(HURRY) => {}
+            () = tokio::time::sleep(INTERRUPT_TIMEOUT) => {}
             // A second Ctrl-C ends the tool immediately.
             _ = signals.next() => {}
         }
     }
     let now = Instant::now();
     // After an interrupt, in-flight records count as not delivered.
-    producer.close(if is_interrupted { Duration::ZERO } else { CLOSE_WITHIN }).await;
+    producer.close(if is_interrupted { Duration::ZERO } else { CLOSE_TIMEOUT }).await;
     drop(producer);
     progress.finish();
-    conclude(session, request, config, &told, (now, offered), ended)
+    conclude(session, request, config, &deliveries, (now, offered), ended)
 }
 
 /// Connects, and checks that the topic exists.
 async fn start(session: &mut Session, request: &Request, config: &ClientConfig) -> anyhow::Result<Producer> {
-    let producer = connect::reach_or_begin::<Producer>(session, config, Some(connect::call_limit(config))).await?;
+    let producer = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_limit(config))).await?;
     if request.transaction.is_some() {
         producer.init_transactions().await.context("cannot initialize transactions")?;
     }
@@ -173,7 +173,7 @@ async fn start(session: &mut Session, request: &Request, config: &ClientConfig) 
     if !session.compat() {
         let topic = &request.topic;
         let (message, notice) = (format!("Looking for topic '{topic}'"), format!("topic '{topic}' does not exist yet"));
-        let found = session.patiently(&message, &notice, producer.partitions_for(topic)).await;
+        let found = session.with_notice(&message, &notice, producer.partitions_for(topic)).await;
         match found {
             Ok(_) => {}
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
@@ -331,8 +331,8 @@ impl Pace {
                 return if self.from_due { due_us } else { now_us };
             }
             let left = Duration::from_micros(due_us - now_us);
-            std::thread::sleep(left.min(NAP));
-            if left > NAP {
+            std::thread::sleep(left.min(YIELD_INTERVAL));
+            if left > YIELD_INTERVAL {
                 tokio::task::yield_now().await;
             }
         }
@@ -345,7 +345,7 @@ async fn send(
     producer: &Producer,
     request: &Request,
     source: &mut Source<'_>,
-    told: &Told,
+    deliveries: &Deliveries,
     pace: &Pace,
     offered: &mut u64,
 ) -> anyhow::Result<()> {
@@ -366,7 +366,7 @@ async fn send(
         }
         let steady = request.warmup > 0 && number >= request.warmup;
         if steady && number == request.warmup {
-            told.report().begin_steady_state(Instant::now());
+            deliveries.report().begin_steady_state(Instant::now());
         }
         let payload = source.payload(number);
         let timestamp = Some(start_ms + (now_us / 1000) as i64);
@@ -376,7 +376,7 @@ async fn send(
         *offered += 1;
         if let Err(error) = producer.send_tagged(record, tag.0).await {
             let concerns_all = !error.is(ErrorCode::MessageTooLarge);
-            told.fail(error);
+            deliveries.fail(error);
             if concerns_all && pace.from_due {
                 break;
             }
@@ -387,7 +387,7 @@ async fn send(
             producer.commit_transaction().await.context("a transaction was not committed")?;
             transaction = None;
         }
-        if number % TURN == 0 || now_us - turn_us >= NAP.as_micros() as u64 {
+        if number % YIELD_EVERY == 0 || now_us - turn_us >= YIELD_INTERVAL.as_micros() as u64 {
             turn_us = now_us;
             tokio::task::yield_now().await;
         }
@@ -406,8 +406,8 @@ fn sleep_precisely() {
 }
 
 /// Prints the window if it is over.
-fn window(session: &mut Session, told: &Told, interval: Duration) -> anyhow::Result<()> {
-    told.report().end_window(Instant::now(), interval, |summary, first_of_steady_state| {
+fn window(session: &mut Session, deliveries: &Deliveries, interval: Duration) -> anyhow::Result<()> {
+    deliveries.report().end_window(Instant::now(), interval, |summary, first_of_steady_state| {
         if first_of_steady_state && session.format() != Format::Json {
             writeln!(session.out, "In steady state.")?;
         }
@@ -430,12 +430,12 @@ fn conclude(
     session: &mut Session,
     request: &Request,
     config: &ClientConfig,
-    told: &Told,
+    deliveries: &Deliveries,
     (now, offered): (Instant, u64),
     ended: anyhow::Result<Option<Exit>>,
 ) -> anyhow::Result<Exit> {
     let compat = session.compat();
-    let (report, failures) = (told.report(), told.failures());
+    let (report, failures) = (deliveries.report(), deliveries.failures());
     // If no record was delivered, only the reason is printed.
     if report.records() > 0 || compat || session.format() == Format::Json {
         for summary in report.summaries(now) {
@@ -479,9 +479,9 @@ impl Progress {
         Progress(style.ok().filter(|_| wanted).map(|style| ProgressBar::new(records).with_style(style)))
     }
 
-    fn show(&self, told: &Told) {
+    fn show(&self, deliveries: &Deliveries) {
         let Some(bar) = &self.0 else { return };
-        let (records, rate) = told.report().speed(Instant::now());
+        let (records, rate) = deliveries.report().speed(Instant::now());
         bar.set_position(records);
         bar.set_message(rate);
         bar.tick();

@@ -301,12 +301,12 @@ mod tests {
 
     fn session(compat: bool) -> Session {
         let variables = if compat { BTreeMap::from([("KAFKA_CLI_COMPAT".to_owned(), "4.3".to_owned())]) } else { BTreeMap::new() };
-        Session::unheard(variables)
+        Session::for_test(variables)
     }
 
     fn read_as(compat: bool, line: &str) -> Result<(Request, ClientConfig), String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let options = Options::parse(command(), &words, false).map_err(|error| error.0)?.worded_by_kafka(compat);
+        let options = Options::parse(command(), &words, false).map_err(|error| error.0)?.with_kafka_errors(compat);
         Request::read(&mut session(compat), &options).map_err(|error| error.to_string())
     }
 
@@ -317,7 +317,7 @@ mod tests {
     const WHERE: &str = "--bootstrap-server localhost:9092 --topic t";
 
     #[test]
-    fn one_kind_of_record_is_needed_and_no_more() {
+    fn exactly_one_payload_option_is_required() {
         let needed = "no payload specified; add --record-size BYTES, --payload-file FILE or --payload-monotonic";
         assert_eq!(read(&format!("{WHERE} --num-records 1")).unwrap_err(), needed);
         let both = read(&format!("{WHERE} --num-records 1 --payload-monotonic --record-size 5")).unwrap_err();
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn properties_are_words_up_to_the_next_flag() {
+    fn property_list_ends_at_the_next_flag() {
         let words = "--num-records 1 --payload-monotonic --topic t --producer-props bootstrap.servers=h:1 acks=1 --throughput 5.5";
         let (request, config) = read(words).unwrap();
         assert_eq!((config.string("acks"), request.rate), (Some("1"), Some(5.5)));
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn transactions_come_with_an_id_or_a_duration() {
+    fn transactional_id_or_duration_enables_transactions() {
         let base = format!("{WHERE} --num-records 1 --payload-monotonic");
         let (request, config) = read(&format!("{base} --transaction-duration-ms 7")).unwrap();
         assert_eq!(request.transaction, Some(Duration::from_millis(7)));
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_cut_as_by_javas_scanner() {
+    fn payload_file_is_split_like_javas_scanner() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("f").to_str().unwrap().to_owned();
         let cut = |content: &[u8], delimiter: Option<&str>| {

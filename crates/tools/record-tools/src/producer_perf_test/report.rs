@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_kafkas() {
+    fn summary_lines_match_kafka() {
         let started = Instant::now();
         let at = |ms| started + Duration::from_millis(ms);
         let mut report = Report::new(started, vec![1 << 20, 0]);

@@ -10,7 +10,7 @@ use ottla_wire::common::suggest;
 use super::library;
 use super::meter::DEPTH;
 use super::metered::Metered;
-use super::reach::{Reach, all_terms};
+use super::field_access::{FieldAccess, all_terms};
 
 pub(super) const VARIABLES: [&str; 6] = ["$key", "$headers", "$topic", "$partition", "$offset", "$timestamp"];
 const TEXT_BYTES: usize = 16 << 10;
@@ -21,7 +21,7 @@ pub(super) struct Compiled {
     pub(super) filter: Filter<Metered>,
     /// Those of [`VARIABLES`] that the filter names, in the order in which it expects them.
     pub(super) variables: Vec<&'static str>,
-    pub(super) reach: Reach,
+    pub(super) reach: FieldAccess,
 }
 
 pub(super) fn compile(text: &str, is_condition: bool) -> Result<Compiled, String> {
@@ -69,7 +69,7 @@ fn compile_here(text: &str, is_condition: bool) -> Result<Compiled, String> {
     let filter = Compiler::default().with_funs(functions).with_global_vars(names).compile(modules).map_err(|errors| {
         errors.iter().flat_map(|(_, errors)| errors).next().map(|(name, kind)| undefined(text, name, kind)).unwrap_or_default()
     })?;
-    Ok(Compiled { filter, variables, reach: Reach::of(&syntax) })
+    Ok(Compiled { filter, variables, reach: FieldAccess::of(&syntax) })
 }
 
 /// Returns whether an assignment stands where a comparison was meant.

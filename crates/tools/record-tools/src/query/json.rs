@@ -16,30 +16,30 @@ use crate::json_tokens::{Tokens, is_json};
 const DIGITS: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unreadable {
+pub(super) enum JsonError {
     NotJson,
     TooDeep,
 }
 
 /// Parses JSON. With `fields`, an object's other members are validated but may be omitted.
-pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Result<Val, Unreadable> {
-    let text = str::from_utf8(bytes).map_err(|_| Unreadable::NotJson)?;
+pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Result<Val, JsonError> {
+    let text = str::from_utf8(bytes).map_err(|_| JsonError::NotJson)?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if let Some(fields) = fields.filter(|_| text.trim_ascii_start().starts_with('{')) {
         let mut reader = serde_json::Deserializer::from_str(text);
-        if let Ok(object) = reader.deserialize_map(Only(fields))
+        if let Ok(object) = reader.deserialize_map(FieldFilter(fields))
             && reader.end().is_ok()
         {
-            return object.ok_or(Unreadable::TooDeep);
+            return object.ok_or(JsonError::TooDeep);
         }
     }
-    if is_json(text) { value(&mut Tokens::new(text), DEPTH).ok_or(Unreadable::TooDeep) } else { Err(Unreadable::NotJson) }
+    if is_json(text) { value(&mut Tokens::new(text), DEPTH).ok_or(JsonError::TooDeep) } else { Err(JsonError::NotJson) }
 }
 
 /// Reads the members of an object that have these names. It fails if a name has an escape.
-struct Only<'a>(&'a [String]);
+struct FieldFilter<'a>(&'a [String]);
 
-impl<'de> Visitor<'de> for Only<'_> {
+impl<'de> Visitor<'de> for FieldFilter<'_> {
     type Value = Option<Val>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

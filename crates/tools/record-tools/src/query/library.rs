@@ -9,7 +9,7 @@ use jaq_json::Val;
 use super::json;
 use super::meter;
 use super::metered::Metered;
-use super::patterns::{self, Wanted};
+use super::patterns::{self, RegexOutput};
 use super::value::{Value, size};
 
 /// These would read the environment, write to the log, or end the process.
@@ -78,10 +78,10 @@ pub(super) fn functions() -> Vec<Fun<Metered>> {
         ("has", v(1), |call| unary(call, has)),
         ("contains", v(1), |call| unary(call, |whole, part| Ok(contains(&whole.0, &part.0).into()))),
         ("indices", v(1), |call| unary(call, indices)),
-        ("test", v(2), |call| bome(patterns::apply(call, Wanted::Test))),
-        ("matches", v(2), |call| bome(patterns::apply(call, Wanted::Matches))),
-        ("split_", v(2), |call| bome(patterns::apply(call, Wanted::Rest))),
-        ("split_matches", v(2), |call| bome(patterns::apply(call, Wanted::Both))),
+        ("test", v(2), |call| bome(patterns::apply(call, RegexOutput::Test))),
+        ("matches", v(2), |call| bome(patterns::apply(call, RegexOutput::Matches))),
+        ("split_", v(2), |call| bome(patterns::apply(call, RegexOutput::Rest))),
+        ("split_matches", v(2), |call| bome(patterns::apply(call, RegexOutput::Both))),
     ];
     let all = jaq_core::funs::<Metered>().chain(jaq_std::funs::<Metered>());
     let mut functions: Vec<Fun<Metered>> =

@@ -13,7 +13,7 @@ const STACK_BYTES: usize = 1 << 20;
 
 /// The resource limit or event that aborted a filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Excess {
+pub enum AbortReason {
     #[error("it takes too many steps for one record; check for an infinite loop")]
     Steps,
     #[error("it uses too much memory for one record")]
@@ -42,7 +42,7 @@ thread_local! {
 }
 
 /// Runs `work` within the limits for a record of this size.
-pub(super) fn within_limits<T>(record_bytes: usize, work: impl FnOnce() -> T) -> Result<T, Excess> {
+pub(super) fn within_limits<T>(record_bytes: usize, work: impl FnOnce() -> T) -> Result<T, AbortReason> {
     let allowed = |base: usize, per_byte: usize| base.saturating_add(record_bytes.saturating_mul(per_byte));
     METER.with(|meter| {
         meter.steps.set(allowed(1_000_000, 20).min(20_000_000));
@@ -50,11 +50,11 @@ pub(super) fn within_limits<T>(record_bytes: usize, work: impl FnOnce() -> T) ->
         meter.longest_string.set(allowed(1 << 20, 8));
         meter.stack.set(stack_address());
     });
-    catch_unwind(AssertUnwindSafe(work)).map_err(|cause| cause.downcast_ref().copied().unwrap_or(Excess::Fault))
+    catch_unwind(AssertUnwindSafe(work)).map_err(|cause| cause.downcast_ref().copied().unwrap_or(AbortReason::Fault))
 }
 
 #[cold]
-pub(super) fn stop(excess: Excess) -> ! {
+pub(super) fn stop(excess: AbortReason) -> ! {
     resume_unwind(Box::new(excess))
 }
 
@@ -63,34 +63,34 @@ fn stack_address() -> usize {
     (&raw const local).addr()
 }
 
-fn spend(left: &Cell<usize>, amount: usize, excess: Excess) {
+fn spend(left: &Cell<usize>, amount: usize, excess: AbortReason) {
     left.set(left.get().checked_sub(amount).unwrap_or_else(|| stop(excess)));
 }
 
 /// Counts a term that jaq begins to evaluate.
 pub(super) fn term() {
     METER.with(|meter| {
-        spend(&meter.steps, 1, Excess::Steps);
+        spend(&meter.steps, 1, AbortReason::Steps);
         if meter.stack.get().abs_diff(stack_address()) > STACK_BYTES {
-            stop(Excess::Stack);
+            stop(AbortReason::Stack);
         }
     });
 }
 
 /// Charges the step budget for reading `bytes` bytes.
 pub(super) fn read(bytes: usize) {
-    METER.with(|meter| spend(&meter.steps, 1 + bytes / 128, Excess::Steps));
+    METER.with(|meter| spend(&meter.steps, 1 + bytes / 128, AbortReason::Steps));
 }
 
 /// Charges the memory budget for an allocation. Freed memory is not credited back.
 pub(super) fn build(bytes: usize) {
-    METER.with(|meter| spend(&meter.bytes, bytes, Excess::Memory));
+    METER.with(|meter| spend(&meter.bytes, bytes, AbortReason::Memory));
 }
 
 /// Checks the length of a string that a filter builds. One step may take many times that length in
 /// time and memory.
 pub(super) fn string(length: usize) {
     if length > METER.with(|meter| meter.longest_string.get()) {
-        stop(Excess::Memory);
+        stop(AbortReason::Memory);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use jaq_core::data::HasLut;
 use jaq_core::{DataT, Lut};
 
-use super::meter::{self, Excess};
+use super::meter::{self, AbortReason};
 use super::value::Value;
 
 /// Tells jaq the types of values and of the context.
@@ -26,7 +26,7 @@ impl<'a> HasLut<'a, Metered> for Context<'a> {
     /// jaq calls this for each term that it evaluates, so no loop or recursion gets past it.
     fn lut(&self) -> &'a Lut<Metered> {
         if self.is_interrupted.load(Ordering::Relaxed) {
-            meter::stop(Excess::Interrupted);
+            meter::stop(AbortReason::Interrupted);
         }
         meter::term();
         self.terms

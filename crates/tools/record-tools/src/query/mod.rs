@@ -11,7 +11,7 @@ mod library;
 mod meter;
 mod metered;
 mod patterns;
-mod reach;
+mod field_access;
 mod tally;
 mod value;
 
@@ -24,8 +24,8 @@ use jaq_core::{Ctx, ValT, Vars};
 use jaq_json::{Num, Val};
 
 use compile::Compiled;
-use json::Unreadable;
-pub use meter::Excess;
+use json::JsonError;
+pub use meter::AbortReason;
 use ottla_cli::exit::excerpt;
 
 use crate::to_print::{Shown, ToPrint};
@@ -59,7 +59,7 @@ impl Query {
         Query { fields, is_interrupted: Arc::default(), tally: Tally::new(&reach.paths), compiled }
     }
 
-    /// Lets the filter end with [`Excess::Interrupted`] as soon as another thread sets this flag.
+    /// Lets the filter end with [`AbortReason::Interrupted`] as soon as another thread sets this flag.
     pub fn interrupt_by(&mut self, flag: Arc<AtomicBool>) {
         self.is_interrupted = flag;
     }
@@ -72,7 +72,7 @@ impl Query {
     /// Returns whether the filter gives anything but `false` and `null` for a record. A record that
     /// is not JSON, or on which the filter fails, does not match and is counted. After an error the
     /// caller should stop, because the next record would take as long.
-    pub fn test(&mut self, record: &ToPrint<'_>) -> Result<bool, Excess> {
+    pub fn test(&mut self, record: &ToPrint<'_>) -> Result<bool, AbortReason> {
         let mut is_match = false;
         self.run(record, &mut |output| {
             is_match = output.as_bool();
@@ -83,7 +83,7 @@ impl Query {
 
     /// Returns each output of the filter as JSON on one line, or with `raw` a string as its text. A
     /// record that is not JSON, or on which the filter fails, gives nothing and is counted.
-    pub fn select(&mut self, record: &ToPrint<'_>, raw: bool) -> Result<Vec<Vec<u8>>, Excess> {
+    pub fn select(&mut self, record: &ToPrint<'_>, raw: bool) -> Result<Vec<Vec<u8>>, AbortReason> {
         let mut outputs = Vec::new();
         let has_succeeded = self.run(record, &mut |Value(output)| {
             meter::build(value::size(&output));
@@ -109,7 +109,7 @@ impl Query {
     }
 
     /// Passes outputs to `wants_more` until it returns false. Returns whether there was no error.
-    fn run(&mut self, record: &ToPrint<'_>, wants_more: &mut dyn FnMut(Value) -> bool) -> Result<bool, Excess> {
+    fn run(&mut self, record: &ToPrint<'_>, wants_more: &mut dyn FnMut(Value) -> bool) -> Result<bool, AbortReason> {
         let Some(input) = self.input(record) else { return Ok(false) };
         let Compiled { filter, variables, .. } = &self.compiled;
         let context = Context { terms: &filter.lut, is_interrupted: &self.is_interrupted };
@@ -140,11 +140,11 @@ impl Query {
                 self.tally.see(&value, text);
                 return Some(value);
             }
-            Err(Unreadable::TooDeep) => self.tally.failed.add(record, &format!(": the value has more than {} levels", meter::DEPTH)),
-            Err(Unreadable::NotJson) if text.len() >= 5 && text[0] == 0 => {
+            Err(JsonError::TooDeep) => self.tally.failed.add(record, &format!(": the value has more than {} levels", meter::DEPTH)),
+            Err(JsonError::NotJson) if text.len() >= 5 && text[0] == 0 => {
                 self.tally.not_json.add(record, "; it may have a schema, which needs --schema-registry or --value-schema");
             }
-            Err(Unreadable::NotJson) => self.tally.not_json.add(record, ""),
+            Err(JsonError::NotJson) => self.tally.not_json.add(record, ""),
         }
         None
     }

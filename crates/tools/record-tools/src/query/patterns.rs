@@ -17,9 +17,9 @@ use super::metered::Metered;
 use super::value::Value;
 
 /// How many compiled expressions are kept.
-const KEPT: usize = 32;
+const CACHE_SIZE: usize = 32;
 /// The metered cost of compiling a regex, in bytes read.
-const COMPILING: usize = 128 << 10;
+const COMPILE_COST: usize = 128 << 10;
 
 thread_local! {
     /// The cache of compiled regexes, keyed by pattern and flags.
@@ -27,7 +27,7 @@ thread_local! {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum RegexOutput {
     /// Whether there is a match.
     Test,
     /// An array with an array of groups for each match.
@@ -39,12 +39,12 @@ pub(super) enum Wanted {
 }
 
 /// Applies an expression and its flags, which are the arguments of the call, to the input.
-pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: Wanted) -> ValR<Value> {
+pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: RegexOutput) -> ValR<Value> {
     let (flags, expression) = (context.pop_var(), context.pop_var());
     let (flags, text) = (text_of(&flags)?, text_of(&input)?);
     let regex = compiled(&text_of(&expression)?, &flags)?;
     let skips_empty = flags.contains('n');
-    if wanted == Wanted::Test {
+    if wanted == RegexOutput::Test {
         return Ok(regex.find_iter(&text).any(|found| !(skips_empty && found.is_empty())).into());
     }
     let matches = regex.captures_iter(&text).filter(|captures| !(skips_empty && captures[0].is_empty()));
@@ -54,16 +54,16 @@ pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: Wanted) -> Va
         meter::read(0);
         let before = &text[done..whole.start()];
         characters += before.chars().count();
-        if wanted != Wanted::Matches {
+        if wanted != RegexOutput::Matches {
             parts.push(Value::from(before.to_owned()));
         }
-        if wanted != Wanted::Rest {
+        if wanted != RegexOutput::Rest {
             parts.push(groups(&regex, &captures, &text, whole.start(), characters)?);
         }
         characters += whole.as_str().chars().count();
         done = whole.end();
     }
-    if wanted != Wanted::Matches {
+    if wanted != RegexOutput::Matches {
         parts.push(Value::from(text[done..].to_owned()));
     }
     Ok(parts.into_iter().collect())
@@ -99,7 +99,7 @@ fn compiled(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
     if let Some(flag) = flags.chars().find(|flag| !"gnimslpx".contains(*flag)) {
         return Err(Error::str(format_args!("unknown regular expression flag {flag}")));
     }
-    meter::read(COMPILING);
+    meter::read(COMPILE_COST);
     let mut builder = RegexBuilder::new(expression);
     builder.case_insensitive(flags.contains('i')).swap_greed(flags.contains('l')).ignore_whitespace(flags.contains('x'));
     builder.multi_line(flags.contains(['m', 'p'])).dot_matches_new_line(flags.contains(['s', 'p']));
@@ -113,7 +113,7 @@ fn compiled(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
         }
     };
     COMPILED.with_borrow_mut(|kept| {
-        if kept.len() == KEPT {
+        if kept.len() == CACHE_SIZE {
             kept.clear();
         }
         kept.push((name, Rc::clone(&regex)));

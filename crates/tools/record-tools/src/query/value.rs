@@ -15,7 +15,7 @@ use jaq_core::{Error, Exn, ValR, ValT, ValX};
 use jaq_json::{Num, Rc, Val};
 
 use super::json;
-use super::meter::{self, DEPTH, Excess};
+use super::meter::{self, DEPTH, AbortReason};
 
 /// The metered size of a value in bytes, excluding its string data and members.
 const NODE: usize = 32;
@@ -36,7 +36,7 @@ pub(super) struct Value(pub(super) Val);
 
 /// Returns the deep size of a value, which may be nested at most `levels` deep.
 fn size_within(value: &Val, levels: usize) -> usize {
-    let below = || levels.checked_sub(1).unwrap_or_else(|| meter::stop(Excess::Depth));
+    let below = || levels.checked_sub(1).unwrap_or_else(|| meter::stop(AbortReason::Depth));
     NODE + match value {
         Val::Arr(items) => {
             let levels = below();
@@ -120,9 +120,9 @@ impl Value {
 
 /// Carries an exception through an update of jaq's own value, whose exceptions have another type.
 #[derive(Default)]
-struct Carried<'a>(Cell<Option<Exn<'a, Value>>>);
+struct ExceptionSlot<'a>(Cell<Option<Exn<'a, Value>>>);
 
-impl<'a> Carried<'a> {
+impl<'a> ExceptionSlot<'a> {
     fn inward(&self, output: ValX<'a, Value>) -> ValX<'a, Val> {
         output.map(Value::into_member).map_err(|exception| {
             self.0.set(Some(exception));
@@ -131,7 +131,7 @@ impl<'a> Carried<'a> {
     }
 
     fn outward(&self, result: ValX<'a, Val>) -> ValX<'a, Value> {
-        let own = |exception: Exn<'a, Val>| Exn::from(lifted(exception.get_err().unwrap_or_else(|_| meter::stop(Excess::Fault))));
+        let own = |exception: Exn<'a, Val>| Exn::from(lifted(exception.get_err().unwrap_or_else(|_| meter::stop(AbortReason::Fault))));
         result.map(Value).map_err(|exception| self.0.take().unwrap_or_else(|| own(exception)))
     }
 }
@@ -181,7 +181,7 @@ impl ValT for Value {
     }
 
     fn map_values<'a, I: Iterator<Item = ValX<'a, Value>>>(self, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
-        let carried = &Carried::default();
+        let carried = &ExceptionSlot::default();
         carried.outward(self.0.map_values(opt, |old| f(Value(old)).map(move |new| carried.inward(new))))
     }
 
@@ -201,13 +201,13 @@ impl ValT for Value {
             }
             return Ok(Value(changed));
         }
-        let carried = &Carried::default();
+        let carried = &ExceptionSlot::default();
         carried.outward(changed.map_index(&index, opt, |old| f(Value(old)).map(move |new| carried.inward(new))))
     }
 
     fn map_range<'a, I: Iterator<Item = ValX<'a, Value>>>(self, range: Range<&Value>, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
         meter::build(own_size(&self.0));
-        let carried = &Carried::default();
+        let carried = &ExceptionSlot::default();
         carried.outward(self.0.map_range(inner(&range), opt, |old| f(Value(old)).map(move |new| carried.inward(new))))
     }
 
@@ -297,7 +297,7 @@ impl Mul for Value {
                 meter::string(text.len().max(1).saturating_mul(times));
                 meter::build(text.len().saturating_mul(times));
             }
-            (Val::Num(_), Val::Num(_)) if own_size(&self.0) + own_size(&other.0) > PRODUCT_BYTES => meter::stop(Excess::Memory),
+            (Val::Num(_), Val::Num(_)) if own_size(&self.0) + own_size(&other.0) > PRODUCT_BYTES => meter::stop(AbortReason::Memory),
             (Val::Num(_), Val::Num(_)) => meter::build(own_size(&self.0) + own_size(&other.0)),
             _ => meter::build(size(&self.0) + size(&other.0)),
         }

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ROUND_BYTES;
 use super::description::{Description, Extent};
-use super::frames::{self, Found};
+use super::frames::{self, FrameRead};
 use super::select::{Piece, select};
 
 pub(super) const MAGIC: &[u8] = b"ottla-copy\r\n\x1a\n\0\0";
@@ -27,7 +27,7 @@ pub(super) const RECORDS: u8 = b'R';
 pub(super) const GAP: u8 = b'G';
 pub(super) const TRAILER: u8 = b'T';
 /// The size of the partition and the offset with which a frame of records begins.
-const PLACE_BYTES: usize = 12;
+const POSITION_BYTES: usize = 12;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -41,13 +41,13 @@ pub(super) struct Head {
 
 /// Why a file cannot be read to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Flaw {
+pub(super) enum ArchiveError {
     #[error("was not written by ottla copy")]
     Foreign,
     #[error("uses format version {0}, which requires a newer release")]
-    Later(u32),
+    NewerVersion(u32),
     #[error("is truncated after {0} bytes")]
-    Cut(u64),
+    Truncated(u64),
     #[error("is damaged after byte {0}")]
     Damaged(u64),
 }
@@ -77,30 +77,30 @@ pub(super) struct Scan {
 
 impl Scan {
     /// Reads and verifies a file. Also returns its description, if it is whole.
-    pub(super) fn of(file: &mut dyn Read) -> io::Result<(Scan, Result<Description, Flaw>)> {
+    pub(super) fn of(file: &mut dyn Read) -> io::Result<(Scan, Result<Description, ArchiveError>)> {
         let (mut scan, mut magic) = (Scan::default(), Vec::new());
         let mut position = file.take(MAGIC.len() as u64).read_to_end(&mut magic)? as u64;
         if magic != MAGIC {
-            return Ok((scan, Err(if MAGIC.starts_with(&magic) { Flaw::Cut(0) } else { Flaw::Foreign })));
+            return Ok((scan, Err(if MAGIC.starts_with(&magic) { ArchiveError::Truncated(0) } else { ArchiveError::Foreign })));
         }
         let flaw = loop {
             let start = position;
             let taken = match (frames::read(file, &mut position)?, &scan.head) {
-                (Found::Frame(HEAD, content), None) => match serde_json::from_slice::<Head>(&content) {
-                    Ok(head) if head.version != VERSION => break Flaw::Later(head.version),
+                (FrameRead::Frame(HEAD, content), None) => match serde_json::from_slice::<Head>(&content) {
+                    Ok(head) if head.version != VERSION => break ArchiveError::NewerVersion(head.version),
                     head => head.ok().map(|head| scan.head = Some(head)),
                 },
-                (Found::Frame(RECORDS, content), Some(_)) => scan.add_records(&content, start),
-                (Found::Frame(GAP, content), Some(_)) => scan.add_gap(&content, start),
-                (Found::Frame(TRAILER, content), Some(_)) => match (scan.check_trailer(&content), file.read(&mut [0])?) {
+                (FrameRead::Frame(RECORDS, content), Some(_)) => scan.add_records(&content, start),
+                (FrameRead::Frame(GAP, content), Some(_)) => scan.add_gap(&content, start),
+                (FrameRead::Frame(TRAILER, content), Some(_)) => match (scan.check_trailer(&content), file.read(&mut [0])?) {
                     (Some(description), 0) => return Ok((scan, Ok(description))),
                     _ => None,
                 },
-                (Found::End | Found::Cut, _) => break Flaw::Cut(start),
+                (FrameRead::End | FrameRead::Truncated, _) => break ArchiveError::Truncated(start),
                 _ => None,
             };
             if taken.is_none() {
-                break Flaw::Damaged(start);
+                break ArchiveError::Damaged(start);
             }
             scan.length = position;
         };
@@ -183,9 +183,9 @@ impl Archive {
         let (scan, description) = Scan::of(&mut file).with_context(unreadable)?;
         let description = description.map_err(|flaw| {
             Failure::new(format!("{} {flaw}", path.display())).advise(match flaw {
-                Flaw::Foreign => "create one with 'ottla copy TOPIC --to-file FILE'",
-                Flaw::Later(_) => "use the release that wrote it",
-                Flaw::Cut(_) | Flaw::Damaged(_) => "nothing was changed; download or export it again",
+                ArchiveError::Foreign => "create one with 'ottla copy TOPIC --to-file FILE'",
+                ArchiveError::NewerVersion(_) => "use the release that wrote it",
+                ArchiveError::Truncated(_) | ArchiveError::Damaged(_) => "nothing was changed; download or export it again",
             })
         })?;
         Ok((Archive { path: path.to_owned(), file, index: scan.index, done: 0 }, description))
@@ -204,7 +204,7 @@ impl Archive {
             let (path, start) = (self.path.display(), position);
             let found = self.file.seek(SeekFrom::Start(position)).and_then(|_| frames::read(&mut self.file, &mut position));
             let content = match found.with_context(|| format!("cannot read {path}"))? {
-                Found::Frame(RECORDS | GAP, content) if content.get(4..PLACE_BYTES) == Some(&next.to_be_bytes()[..]) => {
+                FrameRead::Frame(RECORDS | GAP, content) if content.get(4..POSITION_BYTES) == Some(&next.to_be_bytes()[..]) => {
                     Bytes::from(content)
                 }
                 _ => bail!("{path} has changed during the copy"),
@@ -212,8 +212,8 @@ impl Archive {
             size += content.len();
             // A range of time may end within a frame.
             let next = next.min(unread.end);
-            let selected = select(partition, &content.slice(PLACE_BYTES..), Vec::new(), unread.start..next)
-                .with_context(|| format!("{path} {}", Flaw::Damaged(start)))?;
+            let selected = select(partition, &content.slice(POSITION_BYTES..), Vec::new(), unread.start..next)
+                .with_context(|| format!("{path} {}", ArchiveError::Damaged(start)))?;
             let piece = pieces.entry(partition).or_insert_with(|| Piece::empty(partition, next));
             piece.lost.extend(is_gap.then_some(unread.start..next));
             piece.batches.extend(selected.batches);

@@ -16,7 +16,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchHeader;
 use rustix::fs::{Access, access};
 
-use super::archive::{Flaw, GAP, HEAD, Head, MAGIC, RECORDS, Scan, TRAILER, VERSION};
+use super::archive::{ArchiveError, GAP, HEAD, Head, MAGIC, RECORDS, Scan, TRAILER, VERSION};
 use super::description::{Description, Extent};
 use super::frames;
 use super::select::Piece;
@@ -60,7 +60,7 @@ impl FileSink {
             match scan(&partial_path, file)? {
                 (scan, _) if is_ours(&scan) => kept = scan,
                 // A partial file without a complete header holds no data, so ignore it.
-                (Scan { head: None, .. }, Err(Flaw::Cut(_))) => {}
+                (Scan { head: None, .. }, Err(ArchiveError::Truncated(_))) => {}
                 (Scan { head: Some(_), .. }, _) if overwrites => {}
                 _ => {
                     // The advice is not `--overwrite`, which would also drop the records of `FILE`.
@@ -191,7 +191,7 @@ impl FileSink {
             let failure = Failure::new(format!("another process created {} during the copy", self.path.display()));
             return Err(failure.advise("move it away, and run this again").into());
         }
-        let named = fs::rename(&self.partial_path, &self.path).and_then(|()| frames::sync_name(&self.path));
+        let named = fs::rename(&self.partial_path, &self.path).and_then(|()| frames::sync_parent_dir(&self.path));
         named.with_context(|| format!("cannot write {}", self.path.display()))
     }
 }

@@ -21,13 +21,13 @@ const READ_AHEAD: usize = 16 << 20;
 /// by default a broker takes no request above 100 MiB.
 const MAX_BYTES: usize = 256 << 20;
 
-pub(super) enum Found {
+pub(super) enum FrameRead {
     /// A valid frame's kind and content.
     Frame(u8, Vec<u8>),
     /// The file ends here.
     End,
     /// The file ends inside the frame.
-    Cut,
+    Truncated,
     Damaged,
 }
 
@@ -36,29 +36,29 @@ fn header_crc(position: u64, fields: &[u8]) -> [u8; 4] {
 }
 
 /// Reads a frame from `file`, which must be at `position`, and advances past it if it is valid.
-pub(super) fn read(file: &mut dyn Read, position: &mut u64) -> io::Result<Found> {
+pub(super) fn read(file: &mut dyn Read, position: &mut u64) -> io::Result<FrameRead> {
     let mut header = Vec::with_capacity(HEADER_BYTES);
     match file.take(HEADER_BYTES as u64).read_to_end(&mut header)? {
-        0 => return Ok(Found::End),
+        0 => return Ok(FrameRead::End),
         HEADER_BYTES => {}
-        _ => return Ok(Found::Cut),
+        _ => return Ok(FrameRead::Truncated),
     }
     if header[9..] != header_crc(*position, &header[..9]) {
-        return Ok(Found::Damaged);
+        return Ok(FrameRead::Damaged);
     }
     let length = u32::from_be_bytes([header[1], header[2], header[3], header[4]]) as usize;
     if length > MAX_BYTES {
-        return Ok(Found::Damaged);
+        return Ok(FrameRead::Damaged);
     }
     let mut content = Vec::with_capacity(length.min(READ_AHEAD));
     if file.take(length as u64).read_to_end(&mut content)? < length {
-        return Ok(Found::Cut);
+        return Ok(FrameRead::Truncated);
     }
     if header[5..9] != crc32c::crc32c(&content).to_be_bytes() {
-        return Ok(Found::Damaged);
+        return Ok(FrameRead::Damaged);
     }
     *position += (HEADER_BYTES + length) as u64;
-    Ok(Found::Frame(header[0], content))
+    Ok(FrameRead::Frame(header[0], content))
 }
 
 /// Writes a frame at `position`, and advances the position.
@@ -99,6 +99,6 @@ pub(super) fn directory_of(path: &Path) -> &Path {
 }
 
 /// Syncs the parent directory, so that the file's name survives a power loss.
-pub(super) fn sync_name(path: &Path) -> io::Result<()> {
+pub(super) fn sync_parent_dir(path: &Path) -> io::Result<()> {
     File::open(directory_of(path))?.sync_all()
 }

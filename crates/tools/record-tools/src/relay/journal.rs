@@ -1,10 +1,10 @@
 //! The journal of a copy into a topic: which source records were sent, and their target offsets.
 //!
-//! It consists of `frames`, and only grows. A frame has [`Notes`] as JSON, of which the last ones
+//! It consists of `frames`, and only grows. A frame has [`JournalMeta`] as JSON, of which the last ones
 //! count, or steps. A step is four LEB128 numbers: its kind, a partition, the offsets to skip and a
 //! number of records. A gap in the source costs about four bytes on the disk, and no memory.
 //!
-//! Invariant: only [`Lane::take`] changes a partition's state, so replay is deterministic.
+//! Invariant: only [`PartitionState::take`] changes a partition's state, so replay is deterministic.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -17,7 +17,7 @@ use ottla_cli::exit::Failure;
 use serde::{Deserialize, Serialize};
 
 use super::description::GroupOffsets;
-use super::frames::{self, Found};
+use super::frames::{self, FrameRead};
 
 const VERSION: u32 = 1;
 const NOTES: u8 = b'N';
@@ -25,7 +25,7 @@ const STEPS: u8 = b'S';
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Notes {
+pub struct JournalMeta {
     pub version: u32,
     pub producer_id: i64,
     pub producer_epoch: i16,
@@ -52,7 +52,7 @@ pub(super) enum Step {
 
 /// The copy progress of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Lane {
+pub(super) struct PartitionState {
     /// The source's offset after everything that was sent.
     pub(super) read: i64,
     /// The source's offsets of the records that were sent and are not known to have arrived.
@@ -67,7 +67,7 @@ pub(super) struct Lane {
     pub(super) missed: Vec<Range<i64>>,
 }
 
-impl Lane {
+impl PartitionState {
     /// Returns the source's offset at which the copy continues.
     pub(super) fn position(&self) -> i64 {
         self.in_doubt.front().map_or(self.read, |first| first.start)
@@ -123,8 +123,8 @@ pub struct Journal {
     file: File,
     /// The end of the last whole frame.
     length: u64,
-    notes: Notes,
-    lanes: BTreeMap<i32, Lane>,
+    notes: JournalMeta,
+    lanes: BTreeMap<i32, PartitionState>,
     /// The steps that are not in the file yet.
     unwritten: Vec<u8>,
 }
@@ -137,19 +137,19 @@ impl Journal {
     }
 
     /// Begins a journal. Each partition has its first offset in the source and its end in the target.
-    pub fn create(path: &Path, notes: Notes, partitions: &[(i64, i64)]) -> anyhow::Result<Journal> {
+    pub fn create(path: &Path, notes: JournalMeta, partitions: &[(i64, i64)]) -> anyhow::Result<Journal> {
         let file = frames::open_locked(path, true)?.context("the journal is missing")?;
         let mut journal = Journal::read(path, file)?;
         if journal.length > 0 {
             return Err(frames::is_running().into());
         }
-        journal.write_notes(Notes { version: VERSION, ..notes })?;
+        journal.write_notes(JournalMeta { version: VERSION, ..notes })?;
         for (partition, &(start, target_end)) in (0..).zip(partitions) {
             journal.begin(partition, start)?;
             journal.take(partition, Step::Arrive { skip: target_end, count: 0 })?;
         }
         journal.sync()?;
-        frames::sync_name(path).with_context(|| format!("cannot write {}", path.display()))?;
+        frames::sync_parent_dir(path).with_context(|| format!("cannot write {}", path.display()))?;
         Ok(journal)
     }
 
@@ -159,12 +159,12 @@ impl Journal {
 
     fn read_with(path: &Path, file: File, arrived: &mut dyn FnMut(i32, Range<i64>, i64)) -> anyhow::Result<Journal> {
         let mut journal =
-            Journal { path: path.to_owned(), file, length: 0, notes: Notes::default(), lanes: BTreeMap::new(), unwritten: Vec::new() };
+            Journal { path: path.to_owned(), file, length: 0, notes: JournalMeta::default(), lanes: BTreeMap::new(), unwritten: Vec::new() };
         journal.replay(arrived)?;
         Ok(journal)
     }
 
-    /// Builds the state from the file, and calls `arrived` as [`Lane::take`] does.
+    /// Builds the state from the file, and calls `arrived` as [`PartitionState::take`] does.
     fn replay(&mut self, arrived: &mut dyn FnMut(i32, Range<i64>, i64)) -> anyhow::Result<()> {
         let path = self.path.display();
         let unreadable = || format!("cannot read {path}");
@@ -174,7 +174,7 @@ impl Journal {
         (self.length, self.lanes) = (0, BTreeMap::new());
         loop {
             match frames::read(&mut file, &mut self.length).with_context(unreadable)? {
-                Found::Frame(NOTES, content) => {
+                FrameRead::Frame(NOTES, content) => {
                     self.notes = serde_json::from_slice(&content).map_err(|_| damaged())?;
                     if self.notes.version != VERSION {
                         return Err(Failure::new(format!("{path} was written by a newer release"))
@@ -182,7 +182,7 @@ impl Journal {
                             .into());
                     }
                 }
-                Found::Frame(STEPS, content) => {
+                FrameRead::Frame(STEPS, content) => {
                     let mut rest = &content[..];
                     while !rest.is_empty() {
                         let (partition, step) = decode(&mut rest).ok_or_else(damaged)?;
@@ -191,19 +191,19 @@ impl Journal {
                     }
                 }
                 // Records are sent only after their frame is synced, so ignore a torn frame.
-                Found::End | Found::Cut => return Ok(()),
+                FrameRead::End | FrameRead::Truncated => return Ok(()),
                 // After a loss of power such a frame may also have holes, and be followed by zeros.
-                Found::Damaged if is_blank(&mut file).with_context(unreadable)? => return Ok(()),
-                Found::Damaged | Found::Frame(..) => return Err(damaged().into()),
+                FrameRead::Damaged if is_blank(&mut file).with_context(unreadable)? => return Ok(()),
+                FrameRead::Damaged | FrameRead::Frame(..) => return Err(damaged().into()),
             }
         }
     }
 
-    pub fn notes(&self) -> &Notes {
+    pub fn notes(&self) -> &JournalMeta {
         &self.notes
     }
 
-    pub fn write_notes(&mut self, notes: Notes) -> anyhow::Result<()> {
+    pub fn write_notes(&mut self, notes: JournalMeta) -> anyhow::Result<()> {
         self.append(NOTES, &serde_json::to_vec(&notes)?)?;
         self.notes = notes;
         Ok(())
@@ -213,8 +213,8 @@ impl Journal {
         self.lanes.contains_key(&partition)
     }
 
-    pub(super) fn lane(&self, partition: i32) -> &Lane {
-        static UNUSED: Lane = Lane { read: 0, in_doubt: VecDeque::new(), target_end: 0, epochs: 0, arrived: 0, missed: Vec::new() };
+    pub(super) fn lane(&self, partition: i32) -> &PartitionState {
+        static UNUSED: PartitionState = PartitionState { read: 0, in_doubt: VecDeque::new(), target_end: 0, epochs: 0, arrived: 0, missed: Vec::new() };
         self.lanes.get(&partition).unwrap_or(&UNUSED)
     }
 

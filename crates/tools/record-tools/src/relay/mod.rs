@@ -25,12 +25,12 @@ mod topic_sink;
 
 pub use description::{Description, Extent, GroupOffset, GroupOffsets};
 pub use file_sink::FileSink;
-pub use journal::{Journal, Notes};
+pub use journal::{Journal, JournalMeta};
 pub use period::Period;
-pub use pump::{Sink, Tally, pump};
+pub use pump::{Sink, CopyProgress, pump};
 pub use source::{Source, gap};
-pub use topic::{Patience, Topic};
-pub use topic_sink::{TopicSink, Writing};
+pub use topic::{RetryBackoff, Topic};
+pub use topic_sink::{TopicSink, WriteOptions};
 
 /// The size of the batches that are read at a time. Two such rounds are in memory, and a journal is
 /// synced once for each.

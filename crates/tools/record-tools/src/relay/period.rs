@@ -12,7 +12,7 @@ use ottla_wire::protocol::batch::{BatchError, BatchView, DecompressionLimits};
 use super::description::{Description, Extent};
 use super::select::Piece;
 use super::source::Source;
-use super::topic::Patience;
+use super::topic::RetryBackoff;
 
 /// Milliseconds since 1970, which are not negative. `to` is not part of the period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,7 +86,7 @@ async fn offsets_at(source: &mut Source, ranges: &[Range<i64>], time: i64) -> an
 /// Reads parts of a source before the copy starts, retrying transient errors.
 struct Reader<'a> {
     source: &'a mut Source,
-    patience: Option<Patience>,
+    backoff: Option<RetryBackoff>,
     /// Whether the source has yet to find its leaders, at first and after an error.
     must_seek: bool,
 }
@@ -94,7 +94,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn new(source: &mut Source, offsets: Vec<Range<i64>>) -> Reader<'_> {
         source.set_unread(offsets);
-        Reader { patience: source.topic().map(Patience::new), source, must_seek: true }
+        Reader { backoff: source.topic().map(RetryBackoff::new), source, must_seek: true }
     }
 
     async fn next(&mut self) -> anyhow::Result<Vec<Piece>> {
@@ -106,13 +106,13 @@ impl Reader<'_> {
                 }
                 self.source.next().await
             };
-            match (attempt.await, &mut self.patience) {
-                (Err(error), Some(patience)) => {
+            match (attempt.await, &mut self.backoff) {
+                (Err(error), Some(backoff)) => {
                     self.must_seek = true;
-                    patience.pause(error).await?;
+                    backoff.pause(error).await?;
                 }
-                (round, patience) => {
-                    patience.iter_mut().for_each(Patience::succeeded);
+                (round, backoff) => {
+                    backoff.iter_mut().for_each(RetryBackoff::succeeded);
                     // The copy reports the deleted offsets that it meets itself.
                     self.source.gaps.clear();
                     return round;

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use super::file_sink::FileSink;
 use super::select::Piece;
 use super::source::Source;
-use super::topic::Patience;
+use super::topic::RetryBackoff;
 use super::topic_sink::TopicSink;
 
 pub enum Sink<'a> {
@@ -14,7 +14,7 @@ pub enum Sink<'a> {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Tally {
+pub struct CopyProgress {
     pub records: u64,
     pub bytes: u64,
     /// The number of the source's offsets that are still to be read.
@@ -32,7 +32,7 @@ impl Sink<'_> {
     }
 
     /// Writes a round. Adds what has arrived to the tally, even if the rest fails.
-    async fn write(&mut self, pieces: Vec<Piece>, tally: &mut Tally) -> anyhow::Result<()> {
+    async fn write(&mut self, pieces: Vec<Piece>, tally: &mut CopyProgress) -> anyhow::Result<()> {
         // Yield so that the next fetch is sent before this round is processed.
         tokio::task::yield_now().await;
         let (result, (records, bytes)) = match self {
@@ -49,11 +49,11 @@ impl Sink<'_> {
 pub async fn pump(
     source: &mut Source,
     mut sink: Sink<'_>,
-    mut patience: Patience,
+    mut backoff: RetryBackoff,
     stops: &Cell<bool>,
-    show: &dyn Fn(Tally),
+    show: &dyn Fn(CopyProgress),
 ) -> anyhow::Result<()> {
-    let mut tally = Tally { left: source.left_after(&sink.positions()), ..Tally::default() };
+    let mut tally = CopyProgress { left: source.left_after(&sink.positions()), ..CopyProgress::default() };
     if let Sink::Topic(sink) = &mut sink {
         // Do not count the records that planning found in the target: an earlier run wrote them.
         sink.take_arrived();
@@ -81,9 +81,9 @@ pub async fn pump(
             Ok(()) => break,
             Err(error) => {
                 if tally.left < before {
-                    patience.succeeded();
+                    backoff.succeeded();
                 }
-                patience.pause(error).await?;
+                backoff.pause(error).await?;
             }
         }
     }

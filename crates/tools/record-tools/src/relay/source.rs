@@ -12,7 +12,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::archive::Archive;
 use super::description::Description;
 use super::select::{Piece, select};
-use super::topic::{Again, Topic};
+use super::topic::{Retriable, Topic};
 
 enum Origin {
     Topic(Topic),
@@ -109,7 +109,7 @@ impl Source {
                 }
                 let lost = unread.start..starts.get(partition as usize).map_or(0, |start| start.offset).min(unread.end);
                 if lost.is_empty() {
-                    return Err(Again(format!("{} ends before offset {}", topic.partition(partition), unread.start)).into());
+                    return Err(Retriable(format!("{} ends before offset {}", topic.partition(partition), unread.start)).into());
                 } else if !self.allows_gaps {
                     return Err(gap(partition, &lost).into());
                 }
@@ -130,7 +130,7 @@ impl Source {
         }
         if pieces.is_empty() {
             // A quota, slow remote storage or a new leader can cause this. It never means the end.
-            return Err(Again(format!("{} returns no records at offset {offset}", topic.partition(first))).into());
+            return Err(Retriable(format!("{} returns no records at offset {offset}", topic.partition(first))).into());
         }
         Ok(pieces)
     }

@@ -7,7 +7,7 @@ use ottla_wire::internal::validation_configs;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchView, ControlRecord, Record};
 use ottla_wire::protocol::compression::Compression;
 
-use super::archive::{Flaw, MAGIC, Scan};
+use super::archive::{ArchiveError, MAGIC, Scan};
 use super::journal::Step;
 use super::pack::pack;
 use super::select::select;
@@ -99,7 +99,7 @@ fn a_message_of_the_old_format_becomes_a_batch() {
 }
 
 #[test]
-fn every_cut_and_every_changed_byte_of_a_file_is_noticed() {
+fn any_truncation_or_changed_byte_is_detected() {
     let is_whole = |bytes: &[u8]| Scan::of(&mut &bytes[..]).unwrap().1.is_ok();
     assert!(is_whole(SAMPLE) && !is_whole(&[SAMPLE, &[0]].concat()));
     for at in 0..SAMPLE.len() {
@@ -118,14 +118,14 @@ fn a_frame_above_the_limit_is_not_read() {
         let file = [MAGIC, &fields[..], &crc.to_be_bytes()[..]].concat();
         Scan::of(&mut &file[..]).unwrap().1.unwrap_err()
     };
-    assert_eq!((flaw(256 << 20), flaw((256 << 20) + 1)), (Flaw::Cut(16), Flaw::Damaged(16)));
+    assert_eq!((flaw(256 << 20), flaw((256 << 20) + 1)), (ArchiveError::Truncated(16), ArchiveError::Damaged(16)));
 }
 
 #[test]
 fn a_journal_survives_a_torn_end_and_translates_offsets() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("journal");
-    let mut journal = Journal::create(&path, Notes::default(), &[(10, 100)]).unwrap();
+    let mut journal = Journal::create(&path, JournalMeta::default(), &[(10, 100)]).unwrap();
     assert!(Journal::open(&path).is_err(), "it is locked");
     let (send, arrive) = (|skip, count| Step::Send { skip, count }, |skip, count| Step::Arrive { skip, count });
     // Offsets 10, 11, 15 and 16 arrive at 100, 101, 102 and 110. Then 17 is lost, and 300 follows.
@@ -151,7 +151,7 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
 }
 
 #[test]
-fn only_the_brokers_six_configs_are_of_schema_validation() {
+fn exactly_six_configs_count_as_schema_validation() {
     assert_eq!(ottla_log::metadata::config::topic().iter().filter(|config| validation_configs::contains(config.name)).count(), 6);
     assert!(!validation_configs::contains("confluent.schema.validation.context.name"));
 }

@@ -26,23 +26,23 @@ use super::ROUND_BYTES;
 /// The last version of Fetch and of Produce that identifies topics by name.
 pub(super) const LAST_BY_NAME: i16 = 12;
 /// The minimum fetch size per partition, because a trailing partial batch is fetched twice.
-const LEAST_FETCH_BYTES: usize = 1 << 20;
+const MIN_FETCH_BYTES: usize = 1 << 20;
 
 /// A retriable failure that does not come from the client library.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Again(pub(super) String);
+pub(super) struct Retriable(pub(super) String);
 
 /// Retry backoff, which gives up when nothing has succeeded for the client's API timeout.
-pub struct Patience {
+pub struct RetryBackoff {
     admin: Admin,
     /// The time of the first failure in a row, and their number.
     failing: Option<(Instant, u32)>,
 }
 
-impl Patience {
-    pub fn new(topic: &Topic) -> Patience {
-        Patience { admin: topic.admin.clone(), failing: None }
+impl RetryBackoff {
+    pub fn new(topic: &Topic) -> RetryBackoff {
+        RetryBackoff { admin: topic.admin.clone(), failing: None }
     }
 
     pub(super) fn succeeded(&mut self) {
@@ -51,7 +51,7 @@ impl Patience {
 
     /// Waits before the next attempt, or returns the error if it should not be retried.
     pub async fn pause(&mut self, error: anyhow::Error) -> anyhow::Result<()> {
-        let may_pass = error.is::<Again>() || error.downcast_ref::<ClientError>().is_some_and(|error| error.recovery().is_retriable());
+        let may_pass = error.is::<Retriable>() || error.downcast_ref::<ClientError>().is_some_and(|error| error.recovery().is_retriable());
         let (since, failures) = self.failing.get_or_insert_with(|| (Instant::now(), 0));
         if !may_pass || (*failures > 0 && since.elapsed() >= self.admin.cluster().call_timeout()) {
             return Err(error);
@@ -117,14 +117,14 @@ impl Topic {
 
     /// Fetches about a round's bytes from these partitions and offsets, from all leaders at once.
     pub(super) async fn fetch(&self, wanted: &[(i32, i64)], isolation: IsolationLevel) -> anyhow::Result<Vec<PartitionData>> {
-        let partition_max_bytes = (ROUND_BYTES / wanted.len().max(1)).max(LEAST_FETCH_BYTES) as i32;
+        let partition_max_bytes = (ROUND_BYTES / wanted.len().max(1)).max(MIN_FETCH_BYTES) as i32;
         let mut by_leader: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
         for &(partition, fetch_offset) in wanted {
             let (leader, current_leader_epoch) = self.leader(partition)?;
             let asked = FetchPartition { partition, current_leader_epoch, fetch_offset, partition_max_bytes, ..Default::default() };
             by_leader.entry(leader).or_default().push(asked);
         }
-        let max_bytes = (ROUND_BYTES / by_leader.len().max(1)).max(LEAST_FETCH_BYTES) as i32;
+        let max_bytes = (ROUND_BYTES / by_leader.len().max(1)).max(MIN_FETCH_BYTES) as i32;
         let mut pending = Vec::new();
         for (leader, partitions) in by_leader {
             let connection = self.admin.cluster().connection(leader, Use::Fetch).await?;

@@ -37,7 +37,7 @@ use super::description::Description;
 use super::journal::{Journal, Step};
 use super::pack::{extend, pack};
 use super::select::Piece;
-use super::topic::{Again, Topic};
+use super::topic::{Retriable, Topic};
 
 /// The maximum number of in-flight requests per broker.
 const IN_FLIGHT: usize = 32;
@@ -45,7 +45,7 @@ const START_AGAIN: &str = "delete the target, and copy again";
 
 /// The target topic's batch size limit, and the user's options for writing to it.
 #[derive(Clone, Copy, Debug)]
-pub struct Writing {
+pub struct WriteOptions {
     pub max_batch_bytes: usize,
     /// Whether others may write to the target too.
     pub appends: bool,
@@ -55,9 +55,9 @@ pub struct Writing {
 pub struct TopicSink {
     pub topic: Topic,
     pub journal: Journal,
-    /// The number of records that count as copied only because [`Writing::allows_gaps`] says so.
+    /// The number of records that count as copied only because [`WriteOptions::allows_gaps`] says so.
     pub assumed: i64,
-    writing: Writing,
+    writing: WriteOptions,
     /// The partitions that have acknowledged a batch in this attempt.
     acknowledged: BTreeSet<i32>,
     /// The partitions whose unconfirmed records cannot be resent, each with its position then.
@@ -72,7 +72,7 @@ pub struct TopicSink {
 type Queues = BTreeMap<i32, VecDeque<(BatchHeader, Bytes)>>;
 
 /// The batches of one request, and their partitions and headers.
-type Load = (Vec<PartitionProduceData>, Vec<(i32, BatchHeader)>);
+type RequestBatches = (Vec<PartitionProduceData>, Vec<(i32, BatchHeader)>);
 
 /// Returns the parts of the ranges that lie within `limits`.
 fn within<'a>(ranges: impl IntoIterator<Item = &'a Range<i64>>, limits: Range<i64>) -> Vec<Range<i64>> {
@@ -82,7 +82,7 @@ fn within<'a>(ranges: impl IntoIterator<Item = &'a Range<i64>>, limits: Range<i6
 }
 
 impl TopicSink {
-    pub fn new(topic: Topic, journal: Journal, writing: Writing) -> TopicSink {
+    pub fn new(topic: Topic, journal: Journal, writing: WriteOptions) -> TopicSink {
         TopicSink {
             topic,
             journal,
@@ -203,7 +203,7 @@ impl TopicSink {
             if doubted == 0 {
                 break;
             } else if seen == before {
-                return Err(Again(format!("{name} returns no records at offset {seen}")).into());
+                return Err(Retriable(format!("{name} returns no records at offset {seen}")).into());
             }
         }
         let unknown = (removed + (range.end - seen).max(0)).min(doubted);
@@ -292,13 +292,13 @@ impl TopicSink {
                 queues.entry(partition).or_default().push_back((header, bytes.into()));
             }
         }
-        if self.diverged.is_empty() { Ok(queues) } else { Err(Again("the source has changed".to_owned()).into()) }
+        if self.diverged.is_empty() { Ok(queues) } else { Err(Retriable("the source has changed".to_owned()).into()) }
     }
 
     /// Sends the first batches of each queue, and waits for all responses.
     async fn send(&mut self, queues: &mut Queues) -> anyhow::Result<()> {
         // A request has at most one batch for each partition.
-        let mut requests: BTreeMap<(i32, usize), Load> = BTreeMap::new();
+        let mut requests: BTreeMap<(i32, usize), RequestBatches> = BTreeMap::new();
         for (&index, queue) in queues {
             let (leader, _) = self.topic.leader(index)?;
             let count = if self.acknowledged.contains(&index) { IN_FLIGHT.min(queue.len()) } else { 1 };
@@ -327,13 +327,13 @@ impl TopicSink {
             let mut answers =
                 response.responses.into_iter().flat_map(|topic| topic.partition_responses).map(|it| (it.index, it)).collect_map();
             for (partition, header) in headers {
-                self.take_answer(answers.remove(&partition).context("a broker's response is missing a partition")?, &header)?;
+                self.handle_response(answers.remove(&partition).context("a broker's response is missing a partition")?, &header)?;
             }
         }
         Ok(())
     }
 
-    fn take_answer(&mut self, answer: PartitionProduceResponse, sent: &BatchHeader) -> anyhow::Result<()> {
+    fn handle_response(&mut self, answer: PartitionProduceResponse, sent: &BatchHeader) -> anyhow::Result<()> {
         let (partition, code) = (answer.index, ErrorCode::from_code(answer.error_code));
         let lane = self.journal.lane(partition);
         if code != ErrorCode::None {
@@ -343,11 +343,11 @@ impl TopicSink {
             let advised = |advice: &str| Failure::new(format!("{place}: {error}")).advise(format!("{advice}, and run this again")).into();
             return Err(match code {
                 // A batch that was not visible during recovery already has this sequence number.
-                ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber => Again(format!("{place}: {error}")).into(),
+                ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber => Retriable(format!("{place}: {error}")).into(),
                 // Before Kafka 2.5 a producer that the broker has forgotten must begin with number 0.
                 ErrorCode::UnknownProducerId => {
                     self.diverged.insert(partition, lane.position());
-                    Again(format!("{place}: {error}")).into()
+                    Retriable(format!("{place}: {error}")).into()
                 }
                 ErrorCode::InvalidTimestamp => advised("raise its message.timestamp.before.max.ms or message.timestamp.after.max.ms"),
                 ErrorCode::MessageTooLarge => advised("raise its max.message.bytes"),
@@ -364,7 +364,7 @@ impl TopicSink {
         let begins_epoch = lane.epochs > 0 && lane.arrived == 0;
         if skip < 0 || (skip > 0 && (!self.writing.appends || begins_epoch)) {
             // Recovery will determine which producer wrote the records before this batch.
-            return Err(Again(format!("{} has stored a batch at an unexpected offset", self.topic.partition(partition))).into());
+            return Err(Retriable(format!("{} has stored a batch at an unexpected offset", self.topic.partition(partition))).into());
         }
         self.acknowledged.insert(partition);
         self.arrive(partition, skip, sent.record_count.into(), sent.size_bytes())

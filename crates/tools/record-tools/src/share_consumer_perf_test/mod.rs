@@ -64,13 +64,13 @@ struct Count {
 
 /// The records that were read during a period.
 #[derive(Clone, Debug)]
-struct Stretch {
+struct PeriodStats {
     from: Zoned,
     elapsed: Duration,
     count: Count,
 }
 
-impl Stretch {
+impl PeriodStats {
     /// Returns mebibytes and records per second.
     fn rates(&self) -> (f64, f64) {
         let seconds = self.elapsed.as_secs_f64();
@@ -105,7 +105,7 @@ impl Stretch {
 struct Window {
     /// The consumer's number, counted from 0.
     consumer: usize,
-    stretch: Stretch,
+    stretch: PeriodStats,
     all: Count,
 }
 
@@ -120,7 +120,7 @@ async fn test(session: &mut Session, request: Request, signals: &mut Signals) ->
         consumers = connect(session, &request) => consumers?,
         exit = signals.next() => return Ok(exit),
     };
-    let _printing = session.tell_of_lost_brokers(consumers[0].cluster());
+    let _printing = session.report_lost_brokers(consumers[0].cluster());
     let (started, started_at) = (Instant::now(), Zoned::now());
     let total = Arc::new(AtomicU64::new(0));
     let (windows, mut reports) = mpsc::unbounded_channel();
@@ -173,7 +173,7 @@ async fn test(session: &mut Session, request: Request, signals: &mut Signals) ->
         consumers.iter().for_each(|consumer| consumer.commit_async());
     }
     let timed_out = interrupted.is_none() && counts.iter().map(|count| count.records).sum::<u64>() < request.records;
-    conclude(session, &request, &counts, &Stretch { from: started_at, elapsed, count: Count::default() }, timed_out)?;
+    conclude(session, &request, &counts, &PeriodStats { from: started_at, elapsed, count: Count::default() }, timed_out)?;
     let mut closing = JoinSet::new();
     for consumer in consumers {
         closing.spawn(async move { consumer.close(CLOSE_WITHIN).await });
@@ -187,8 +187,8 @@ async fn test(session: &mut Session, request: Request, signals: &mut Signals) ->
 }
 
 /// Prints the results. `time` is the duration of the whole test.
-fn conclude(session: &mut Session, request: &Request, counts: &[Count], time: &Stretch, timed_out: bool) -> anyhow::Result<()> {
-    let of = |count: Count| Stretch { count, ..time.clone() };
+fn conclude(session: &mut Session, request: &Request, counts: &[Count], time: &PeriodStats, timed_out: bool) -> anyhow::Result<()> {
+    let of = |count: Count| PeriodStats { count, ..time.clone() };
     let sum = |count: fn(&Count) -> u64| counts.iter().map(count).sum();
     let all = Count { records: sum(|count| count.records), bytes: sum(|count| count.bytes) };
     let client_id = |number: usize| request.configs[number].client_id("");
@@ -230,7 +230,7 @@ fn conclude(session: &mut Session, request: &Request, counts: &[Count], time: &S
 async fn connect(session: &mut Session, request: &Request) -> anyhow::Result<Vec<Arc<ShareConsumer>>> {
     let mut consumers = Vec::new();
     for config in &request.configs {
-        let consumer = connect::reach_or_begin::<ShareConsumer>(session, config, Some(request.timeout)).await.map_err(unwrapped)?;
+        let consumer = connect::connect_or_defer::<ShareConsumer>(session, config, Some(request.timeout)).await.map_err(unwrapped)?;
         consumers.push(Arc::new(consumer));
     }
     if !session.compat() {
@@ -277,7 +277,7 @@ impl Reader {
             if elapsed >= self.request.reporting_interval {
                 let read = Count { records: count.records - before.records, bytes: count.bytes - before.bytes };
                 let now = Zoned::now();
-                let stretch = Stretch { from: std::mem::replace(&mut reported_at, now), elapsed, count: read };
+                let stretch = PeriodStats { from: std::mem::replace(&mut reported_at, now), elapsed, count: read };
                 // This fails if another reader has failed.
                 let _ = windows.send(Window { consumer: self.number, stretch, all: count });
                 (reported, before) = (last_read, count);
@@ -292,8 +292,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_of_the_stretch() {
-        let stretch = Stretch { from: Zoned::now(), elapsed: Duration::from_secs(2), count: Count { records: 300, bytes: 3 << 20 } };
+    fn rates_cover_only_the_reporting_period() {
+        let stretch = PeriodStats { from: Zoned::now(), elapsed: Duration::from_secs(2), count: Count { records: 300, bytes: 3 << 20 } };
         assert_eq!(stretch.rates(), (1.5, 150.0));
         let json = stretch.to_json("total");
         assert_eq!((&json["records"], &json["recordsPerSecond"], &json["mebibytesPerSecond"]), (&json!(300), &json!(150.0), &json!(1.5)));

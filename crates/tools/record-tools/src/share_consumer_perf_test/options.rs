@@ -165,11 +165,11 @@ mod tests {
     fn read(line: &str) -> Result<Request, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|error| error.0)?;
-        Request::read(&mut Session::unheard(BTreeMap::new()), &options).map_err(|error| error.to_string())
+        Request::read(&mut Session::for_test(BTreeMap::new()), &options).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn each_consumer_has_a_name_of_its_own() {
+    fn each_consumer_has_its_own_client_id() {
         let names = |line: &str| -> Vec<String> {
             read(line).unwrap().configs.iter().map(|config| config.string("client.id").unwrap_or_default().to_owned()).collect()
         };
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_flag_says_a_property_may() {
+    fn properties_apply_when_flags_are_absent() {
         let config = |more: &str| read(&format!("--bootstrap-server h:1 --topic t --messages 1{more}")).unwrap().configs.remove(0);
         assert_eq!((config("").string("group.id"), config("").int("fetch.max.bytes")), (Some("perf-share-consumer"), 1 << 20));
         assert_eq!(config(" --command-property group.id=g").string("group.id"), Some("g"));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_a_topic_and_one_count() {
+    fn topic_and_exactly_one_record_count_are_required() {
         let refused = |line: &str| read(line).map(|_| ()).unwrap_err();
         assert_eq!(refused("--bootstrap-server h:1 --num-records 1"), "--topic is missing");
         assert_eq!(refused("--bootstrap-server h:1 --topic t"), "--num-records is missing");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::client;
-use super::options::{OF_BROKER, Options, Outside, REFUSED};
+use super::options::{BROKER_OPTIONS, Options, EnvPrecedence, UNSUPPORTED};
 use crate::jaas::LoginModule;
 use crate::java_class::{LOGIN, LOGIN_HANDLER, SERVER_HANDLER};
 use crate::oauth::jwt::Jwt;
@@ -38,8 +38,8 @@ impl Rules {
         if !client::is_named(settings) {
             LOGIN_HANDLER.read(settings)?;
         }
-        let options = Options::read(settings, module, &[OF_BROKER, REFUSED], Outside::Wins)?;
-        if let Some(name) = REFUSED.split(' ').find(|name| options.text(name).is_some()) {
+        let options = Options::read(settings, module, &[BROKER_OPTIONS, UNSUPPORTED], EnvPrecedence::Wins)?;
+        if let Some(name) = UNSUPPORTED.split(' ').find(|name| options.text(name).is_some()) {
             return Err(options.error(name, "is not supported: ottla checks a token by its signature, issuer, audience and type"));
         }
         let defaults = [

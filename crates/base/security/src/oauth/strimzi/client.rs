@@ -6,7 +6,7 @@
 
 use std::path::PathBuf;
 
-use super::options::{OF_CLIENT, Options, Outside};
+use super::options::{CLIENT_OPTIONS, Options, EnvPrecedence};
 use crate::http::Form;
 use crate::jaas::LoginModule;
 use crate::java_class::LOGIN_HANDLER;
@@ -40,7 +40,7 @@ pub(crate) fn is_named(settings: &Settings) -> bool {
 pub(crate) fn tokens(settings: &Settings, module: &LoginModule) -> Result<(TokenSource, LoginModule), SettingError> {
     // Environment variables would override Kafka's own properties and could redirect the secret.
     let has_kafkas_names = settings.text(TOKEN_URL).or(retriever::client_id(settings, module)).is_some();
-    let options = Options::read(settings, module, &[OF_CLIENT], if has_kafkas_names { Outside::Ignored } else { Outside::Yields })?;
+    let options = Options::read(settings, module, &[CLIENT_OPTIONS], if has_kafkas_names { EnvPrecedence::Ignored } else { EnvPrecedence::Yields })?;
     let written = CREDENTIALS.into_iter().find(|name| module.text(&format!("oauth.{name}")).is_some());
     let credential = written.or_else(|| CREDENTIALS.into_iter().find(|name| options.text(name).is_some()));
     let (mut settings, mut module) = options.translated(settings, module)?;

@@ -16,14 +16,14 @@ const COMMON: &str = "client.id username.claim username.prefix fallback.username
     ssl.endpoint.identification.algorithm connect.timeout.seconds read.timeout.seconds http.retries http.retry.pause.millis \
     include.accept.header config.id enable.metrics";
 /// The client options. A broker's JAAS config has them too, for connecting to other nodes.
-pub(super) const OF_CLIENT: &str = "token.endpoint.uri client.secret client.credentials.grant.type access.token access.token.location \
+pub(super) const CLIENT_OPTIONS: &str = "token.endpoint.uri client.secret client.credentials.grant.type access.token access.token.location \
     refresh.token refresh.token.location password.grant.username password.grant.password client.assertion client.assertion.location \
     client.assertion.type scope audience max.token.expiry.seconds";
-pub(super) const OF_BROKER: &str = "jwks.endpoint.uri jwks.refresh.seconds jwks.expiry.seconds jwks.refresh.min.pause.seconds \
+pub(super) const BROKER_OPTIONS: &str = "jwks.endpoint.uri jwks.refresh.seconds jwks.expiry.seconds jwks.refresh.min.pause.seconds \
     valid.issuer.uri check.issuer check.audience check.access.token.type fail.fast jwks.ignore.key.use \
     force.jsonpath.username.extraction";
 /// Unsupported validator options, listed so that their environment variables are detected.
-pub(super) const REFUSED: &str = "introspection.endpoint.uri introspection.token.param.name userinfo.endpoint.uri valid.token.type \
+pub(super) const UNSUPPORTED: &str = "introspection.endpoint.uri introspection.token.param.name userinfo.endpoint.uri valid.token.type \
     custom.claim.check groups.claim groups.claim.delimiter server.bearer.token server.bearer.token.location \
     validation.skip.type.check tokens.not.jwt";
 
@@ -31,7 +31,7 @@ pub(super) const EXTENSION: &str = "sasl.extension.";
 
 /// The precedence of system properties and environment variables over the JAAS config.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Outside {
+pub(super) enum EnvPrecedence {
     Wins,
     Yields,
     Ignored,
@@ -45,10 +45,10 @@ pub(super) struct Options {
 
 impl Options {
     /// Reads the JAAS options, plus external values of the common options and those in `lists`.
-    pub(super) fn read(settings: &Settings, module: &LoginModule, lists: &[&str], outside: Outside) -> Result<Options, SettingError> {
+    pub(super) fn read(settings: &Settings, module: &LoginModule, lists: &[&str], outside: EnvPrecedence) -> Result<Options, SettingError> {
         let mut options = Options { values: BTreeMap::new(), property: settings.name(jaas::PROPERTY) };
         for (name, value) in module.below("oauth.") {
-            let is_known = [COMMON, OF_CLIENT, OF_BROKER, REFUSED].iter().any(|list| list.split(' ').any(|known| known == name));
+            let is_known = [COMMON, CLIENT_OPTIONS, BROKER_OPTIONS, UNSUPPORTED].iter().any(|list| list.split(' ').any(|known| known == name));
             if !is_known && !name.starts_with(EXTENSION) && !name.starts_with("ssl.truststore.") {
                 return Err(options.error(name, "is not supported: check its spelling, or remove it"));
             }
@@ -56,7 +56,7 @@ impl Options {
         }
         // A variable that asks other programs for metrics must not stop a login.
         options.require("enable.metrics", false)?;
-        if outside == Outside::Ignored {
+        if outside == EnvPrecedence::Ignored {
             return Ok(options);
         }
         let java = java_properties::all()?;
@@ -65,7 +65,7 @@ impl Options {
             let value = java.get(&key).map(|option| option.value.clone());
             let value =
                 value.or_else(|| environment::variable(&key.to_uppercase().replace('.', "_"))).or_else(|| environment::variable(&key));
-            if let Some(value) = value.filter(|_| outside == Outside::Wins || !options.values.contains_key(name)) {
+            if let Some(value) = value.filter(|_| outside == EnvPrecedence::Wins || !options.values.contains_key(name)) {
                 options.values.insert(name.to_owned(), value);
             }
         }
@@ -134,9 +134,9 @@ impl Options {
         }
         let (retries, pause) = (self.number("http.retries")?, self.number("http.retry.pause.millis")?);
         if retries.or(pause).is_some() {
-            let (patience, pause) = (&mut endpoint.patience, Duration::from_millis(pause.unwrap_or(0).into()));
-            (patience.first_backoff, patience.max_backoff) = (pause, pause);
-            (patience.max_retries, patience.retry_for) = (retries.unwrap_or(0), Duration::MAX);
+            let (retry_policy, pause) = (&mut endpoint.retry_policy, Duration::from_millis(pause.unwrap_or(0).into()));
+            (retry_policy.first_backoff, retry_policy.max_backoff) = (pause, pause);
+            (retry_policy.max_retries, retry_policy.retry_for) = (retries.unwrap_or(0), Duration::MAX);
         }
         Ok(())
     }
@@ -151,7 +151,7 @@ mod tests {
         let text = format!("{} required oauth.connect.timeout.seconds=\"0\" oauth.read.timeout.seconds=\"7\";", jaas::OAUTH_MODULE);
         let settings: Settings = [(jaas::PROPERTY, text)].into_iter().collect();
         let module = jaas::JaasContext::of_client(&settings).expect("valid").module(jaas::OAUTH_MODULE);
-        let options = Options::read(&settings, &module, &[], Outside::Ignored).expect("valid");
+        let options = Options::read(&settings, &module, &[], EnvPrecedence::Ignored).expect("valid");
         let (settings, _) = options.translated(&settings, &module).expect("valid");
         assert_eq!(settings.text("sasl.login.connect.timeout.ms"), Some("60000"));
         assert_eq!(settings.text("sasl.login.read.timeout.ms"), Some("7000"));

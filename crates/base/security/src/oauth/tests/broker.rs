@@ -74,7 +74,7 @@ fn the_example_in_rfc_7515_is_valid_unless_its_key_has_another_purpose() {
 }
 
 #[tokio::test]
-async fn the_header_cannot_evade_the_signature() {
+async fn jwt_header_cannot_bypass_signature_verification() {
     let broker = broker_with_file(&[]).await;
     let unsigned = jwt::signed_part(&json!({"alg": "none"}), &json!({"sub": "alice", "iat": 1000, "exp": 2000})) + ".";
     assert!(present(&broker, &unsigned).starts_with("the token's algorithm is \"none\""));
@@ -121,7 +121,7 @@ async fn claims_are_checked() {
 }
 
 #[tokio::test]
-async fn a_missing_expectation_is_a_warning_unless_it_is_forbidden() {
+async fn unset_audience_or_issuer_warns_unless_required() {
     for claim in ["audience", "issuer"] {
         let (expected, allowance) = (format!("sasl.oauthbearer.expected.{claim}"), format!("sasl.oauthbearer.allow.unverified.{claim}"));
         let is_warned = |broker: SaslServer| broker.warnings().concat().contains(&expected);
@@ -141,7 +141,7 @@ async fn an_unknown_key_reloads_the_keys() {
 }
 
 #[tokio::test]
-async fn keys_outlast_a_failure_but_not_their_removal() {
+async fn keys_survive_a_failed_reload_but_not_removal_from_the_jwks() {
     for (later, is_accepted) in [((404, ""), true), ((200, "<html>"), true), ((200, r#"{"keys":[]}"#), false)] {
         let issuer = Issuer::start(&[(200, JWKS), later], None).await;
         let broker = broker(&issuer.url, &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "1")]).await.unwrap();
@@ -151,7 +151,7 @@ async fn keys_outlast_a_failure_but_not_their_removal() {
 }
 
 #[tokio::test]
-async fn the_task_ends_with_the_server() {
+async fn key_refresh_task_stops_with_the_server() {
     let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
     let broker = broker_with_file(&[]).await;
     assert_eq!(tasks(), 1);

@@ -17,13 +17,13 @@ use super::options::{self, ANY_PRINCIPAL, KEYTAB, Options, PRINCIPAL, SERVICE_NA
 use super::{NO_LAYER, allows_no_layer, host_name, krb5_conf};
 use crate::jaas::{self, JaasContext};
 use crate::quote::quote;
-use crate::sasl::no_login::NoLogin;
+use crate::sasl::credential_error::CredentialError;
 use crate::settings::{SettingError, Settings};
 
 const KINIT_CMD: &str = "sasl.kerberos.kinit.cmd";
 
 /// Shorter than the default timeout of a client's first connection, which is five seconds.
-const KDC_PATIENCE: Duration = Duration::from_secs(4);
+const KDC_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The tickets of a client, and what it has learnt about its brokers.
 pub(crate) struct GssapiClient {
@@ -40,7 +40,7 @@ struct State {
     /// Reverse DNS names of the brokers that were given by an IP address unknown to the KDC.
     names: BTreeMap<String, String>,
     /// The hosts that have accepted the last ticket.
-    accepters: BTreeSet<String>,
+    accepting_hosts: BTreeSet<String>,
 }
 
 /// Returns whether the properties of a client that names no mechanism are meant for Kerberos.
@@ -77,7 +77,7 @@ impl GssapiClient {
         let (refresh, config) = (refresh(settings)?, krb5_conf::load()?);
         let sources = sources(&options, &config)?;
         let login = Login::new(Arc::clone(&config), sources.clone(), refresh);
-        let state = State { config, login, has_had_ticket: false, names: BTreeMap::new(), accepters: BTreeSet::new() };
+        let state = State { config, login, has_had_ticket: false, names: BTreeMap::new(), accepting_hosts: BTreeSet::new() };
         Ok(GssapiClient { options, sources, refresh, state: Mutex::new(state) })
     }
 
@@ -86,13 +86,13 @@ impl GssapiClient {
     }
 
     /// Begins a login to `host`, and asks the KDC if it has no ticket for that.
-    pub(crate) async fn begin(self: &Arc<Self>, host: &str) -> Result<(Box<GssapiExchange>, Vec<u8>), NoLogin> {
+    pub(crate) async fn begin(self: &Arc<Self>, host: &str) -> Result<(Box<GssapiExchange>, Vec<u8>), CredentialError> {
         let host = host.trim_end_matches('.').to_lowercase();
         if host.is_empty() {
-            return Err(NoLogin { reason: "GSSAPI needs the broker's host name".to_owned(), is_final: true });
+            return Err(CredentialError { reason: "GSSAPI needs the broker's host name".to_owned(), is_final: true });
         }
         let login = self.login();
-        let was_accepted = self.state().accepters.contains(&host);
+        let was_accepted = self.state().accepting_hosts.contains(&host);
         let ticket = self.ticket_in_time(&login, &host).await?;
         self.state().has_had_ticket = true;
         let line = format!("{} logs in to {}", quote(&ticket.client().to_string()), quote(&ticket.service().to_string()));
@@ -122,19 +122,19 @@ impl GssapiClient {
 
     /// Requests a ticket, timing out before the connection does so that the error can blame the
     /// KDC. The request continues in the background for the next attempt.
-    async fn ticket_in_time(self: &Arc<Self>, login: &Login, host: &str) -> Result<Credential, NoLogin> {
+    async fn ticket_in_time(self: &Arc<Self>, login: &Login, host: &str) -> Result<Credential, CredentialError> {
         let (client, own_login, own_host) = (Arc::clone(self), login.clone(), host.to_owned());
         let request = tokio::spawn(async move { client.ticket(&own_login, &own_host).await });
-        if let Ok(Ok(result)) = timeout(KDC_PATIENCE, request).await {
+        if let Ok(Ok(result)) = timeout(KDC_TIMEOUT, request).await {
             return result;
         }
         // While a ticket is being replaced, the previous one is still given out.
         timeout(Duration::ZERO, self.ticket(login, host)).await.unwrap_or_else(|_| {
-            Err(format!("the KDC has not given a ticket within {KDC_PATIENCE:?}; check that kinit works on this machine").into())
+            Err(format!("the KDC has not given a ticket within {KDC_TIMEOUT:?}; check that kinit works on this machine").into())
         })
     }
 
-    async fn ticket(&self, login: &Login, host: &str) -> Result<Credential, NoLogin> {
+    async fn ticket(&self, login: &Login, host: &str) -> Result<Credential, CredentialError> {
         let (service, known_name) = (&self.options.service, self.state().names.get(host).cloned());
         let error = match login.service_ticket(service, known_name.as_deref().unwrap_or(host)).await {
             Err(error) if !error.is_retriable() => error,
@@ -142,18 +142,18 @@ impl GssapiClient {
         };
         if login.principal().await.is_err() {
             // As in Java, a client that once had a ticket retries until a new `kinit` or keytab.
-            return Err(NoLogin { reason: error.to_string(), is_final: !self.state().has_had_ticket });
+            return Err(CredentialError { reason: error.to_string(), is_final: !self.state().has_had_ticket });
         }
         self.state().names.remove(host);
-        let Some(name) = host_name::of_address(host).await else { return Err(no_login(error)) };
+        let Some(name) = host_name::reverse_lookup(host).await else { return Err(no_login(error)) };
         let ticket = login.service_ticket(service, &name).await.map_err(no_login)?;
         self.state().names.insert(host.to_owned(), name);
         Ok(ticket)
     }
 }
 
-fn no_login(error: ottla_kerberos::Error) -> NoLogin {
-    NoLogin { reason: error.to_string(), is_final: !error.is_retriable() }
+fn no_login(error: ottla_kerberos::Error) -> CredentialError {
+    CredentialError { reason: error.to_string(), is_final: !error.is_retriable() }
 }
 
 /// As in Java, the ticket cache takes precedence over the keytab.
@@ -235,7 +235,7 @@ impl GssapiExchange {
                     return Err("the broker wants Kerberos to protect the connection; Kafka's protocol uses SASL_SSL for that".to_owned());
                 }
                 let choice = [&NO_LAYER[..], self.ticket.client().to_string().as_bytes()].concat();
-                self.client.state().accepters.insert(self.host.clone());
+                self.client.state().accepting_hosts.insert(self.host.clone());
                 self.stage = Stage::SentChoice;
                 Ok(Some(context.wrap(&choice)))
             }
@@ -251,7 +251,7 @@ impl GssapiExchange {
         }
         let mut state = self.client.state();
         state.login.forget(&self.ticket);
-        state.accepters.remove(&self.host);
+        state.accepting_hosts.remove(&self.host);
         self.was_accepted
     }
 }

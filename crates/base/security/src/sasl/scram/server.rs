@@ -51,7 +51,7 @@ impl ScramServer {
     pub(in crate::sasl) fn challenge(&self, message: &[u8], users: &dyn Users, server_nonce: &str) -> Result<Challenged, Refusal> {
         let first = ClientFirst::parse(message).ok_or_else(|| self.refusal("the first SCRAM message is malformed"))?;
         check_authorization_id(&first.authorization_id, &first.user)?;
-        let made_up = (self.made_up_salt(&first).map_err(|reason| self.refusal(reason))?, self.mechanism.min_iterations());
+        let made_up = (self.fake_salt(&first).map_err(|reason| self.refusal(reason))?, self.mechanism.min_iterations());
         let user = users.scram(self.mechanism, &first.user).filter(|_| !first.is_token);
         let (salt, iterations) = user.map_or(made_up, |user| (user.salt, user.iterations));
         let nonce = format!("{}{server_nonce}", first.nonce);
@@ -105,7 +105,7 @@ impl ScramServer {
         if token.expires_at_ms <= now_ms {
             return Err(format!("delegation token {} has expired", quote(id)));
         }
-        let salt = self.made_up_salt(first)?;
+        let salt = self.fake_salt(first)?;
         let mut known = self.token_users.lock();
         if known.len() == known.capacity() && !known.contains_key(id) {
             known.retain(|id, _| users.token(id).is_some());
@@ -116,7 +116,7 @@ impl ScramServer {
     }
 
     /// Returns a realistic fake salt for a token or unknown user, stable until restart.
-    fn made_up_salt(&self, first: &ClientFirst) -> Result<Bytes, String> {
+    fn fake_salt(&self, first: &ClientFirst) -> Result<Bytes, String> {
         let hash = sign(self.mechanism, SALT_KEY.as_ref()?, &format!("{},{}", first.is_token, first.user));
         Ok(hash.as_ref().iter().take(26).filter_map(|byte| char::from_digit(u32::from(byte % 32), 32)).collect::<String>().into())
     }

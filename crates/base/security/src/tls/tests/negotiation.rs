@@ -10,7 +10,7 @@ fn negotiate(of_client: &str, of_server: &str) -> Result<ServerConnection, Failu
 }
 
 #[test]
-fn the_key_exchange_is_the_cheap_one_and_needs_no_second_try() {
+fn cheapest_key_exchange_is_chosen_without_a_retry() {
     for version in VERSIONS {
         let connection = negotiate(version, "").unwrap();
         assert_eq!(connection.negotiated_key_exchange_group().unwrap().name(), NamedGroup::X25519);
@@ -39,7 +39,7 @@ fn the_settings_choose_version_and_suite() {
 }
 
 #[test]
-fn what_cannot_be_done_is_refused_or_said() {
+fn unsupported_settings_cause_an_error_or_warning() {
     for (setting, cause) in [
         ("ssl.enabled.protocols=TLSv1.1", "ottla does not support TLSv1.1: choose from TLSv1.2, TLSv1.3"),
         ("ssl.enabled.protocols=TLSv1.2; ssl.cipher.suites=TLS_AES_128_GCM_SHA256", "has no suite for the versions"),
@@ -72,7 +72,7 @@ fn a_client_without_a_fitting_certificate_is_anonymous_or_refused() {
 }
 
 #[test]
-fn sasl_listeners_ask_for_certificates_only_with_their_prefix() {
+fn sasl_listeners_need_prefixed_client_auth_setting() {
     let listener = |setting| ServerTls::new(&settings(&[KEYSTORE, TRUSTSTORE, setting]), SecurityProtocol::SaslSsl).unwrap();
     assert!(connect(&client(&[TRUSTSTORE]), &listener(REQUIRED)).is_ok());
     assert_has(&listener(REQUIRED).warnings()[0], "set listener.name.x.ssl.client.auth");

@@ -8,10 +8,10 @@ use rustls::HandshakeKind::{Full, Resumed};
 use tempfile::NamedTempFile;
 
 use super::*;
-use crate::tls::client::LOOK_INTERVAL;
+use crate::tls::client::RELOAD_INTERVAL;
 
 #[test]
-fn a_listener_takes_a_renewed_file_once_it_is_whole() {
+fn listener_reloads_a_file_once_it_is_fully_written() {
     let (authority, file) = (authority("CN=ca"), NamedTempFile::new().unwrap());
     let validities = [Validity::days(1), Validity::days(2)];
     let [old, new] = validities.map(|validity| authority.issue("CN=node", &["localhost"], validity).unwrap());
@@ -32,7 +32,7 @@ fn a_listener_takes_a_renewed_file_once_it_is_whole() {
 }
 
 #[test]
-fn names_change_only_where_that_is_allowed() {
+fn subject_and_san_changes_need_opt_in() {
     let keystore = |subject, hosts: &[&str]| presenting(&authority("CN=ca").issue(subject, hosts, Validity::days(1)).unwrap());
     let server = server(&[&keystore("CN=node", &["a", "b"])]);
     let validate = |subject, hosts, more| server.validate(&settings(&[&keystore(subject, hosts), more])).map_err(|error| error.0);
@@ -68,10 +68,10 @@ fn a_client_notices_replaced_files() {
     let file = NamedTempFile::new().unwrap();
     fs::write(&file, golden("p384.pem")).unwrap();
     let (client, server) = (client(&[&format!("ssl.truststore.location={}", file.path().display())]), server(&[KEYSTORE]));
-    let later = Instant::now() + 1000 * LOOK_INTERVAL;
+    let later = Instant::now() + 1000 * RELOAD_INTERVAL;
     let connects_with = |name, intervals: u32| {
         fs::write(&file, golden(name)).unwrap();
-        client.config_at(later + intervals * LOOK_INTERVAL);
+        client.config_at(later + intervals * RELOAD_INTERVAL);
         connect(&client, &server).is_ok()
     };
     assert!(!connects_with("p384.pem", 0));

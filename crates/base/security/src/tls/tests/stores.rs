@@ -123,7 +123,7 @@ fn a_key_that_everybody_can_read_is_a_warning() {
 }
 
 #[test]
-fn a_store_that_is_cut_short_is_refused() {
+fn truncated_store_is_rejected() {
     for bytes in ["keytool.jks", "keytool.p12"].map(golden) {
         assert!((0..bytes.len()).all(|length| Store::read(&bytes[..length], Some("store-secret")).is_err()));
     }
@@ -131,7 +131,7 @@ fn a_store_that_is_cut_short_is_refused() {
 
 proptest! {
     #[test]
-    fn no_damage_panics(file in prop::sample::select(vec!["keytool.jks", "unencrypted.p12", "ca.der", "p384.pem"]), (at, byte) in any::<(prop::sample::Index, u8)>()) {
+    fn corrupt_stores_never_panic(file in prop::sample::select(vec!["keytool.jks", "unencrypted.p12", "ca.der", "p384.pem"]), (at, byte) in any::<(prop::sample::Index, u8)>()) {
         let mut bytes = golden(file);
         *at.get_mut(&mut bytes) = byte;
         let _ = Store::read(&bytes, None).and_then(|store| store.identities("key-secret"));

@@ -143,7 +143,7 @@ fn a_wrong_authority_is_refused() {
 }
 
 #[test]
-fn a_stranger_is_refused() {
+fn untrusted_certificate_is_rejected() {
     let leaf = leaf(&root(), |_| {});
     assert_refused(&leaf, &ca("CN=other", None, |_| {}), "is signed by \"CN=root\", which ssl.truststore.certificates does not have");
     assert_refused(&leaf, &root(), "is not signed by the key of \"CN=root\"");
@@ -212,7 +212,7 @@ fn name_constraints_hold() {
 }
 
 #[test]
-fn each_side_needs_its_own_usage_and_learns_why_it_is_refused() {
+fn wrong_key_usage_is_rejected_and_explained() {
     let root = root();
     let fail = |change| {
         let parts: [&str; 3] = [&presenting(&leaf(&root, change)), &trusting(own(&root)), REQUIRED];

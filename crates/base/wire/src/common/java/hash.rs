@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hashes_are_javas() {
+    fn hash_codes_match_java() {
         for (text, hash) in [("", 0), ("hello", 99_162_322), ("é😀", 1_996_812), ("polygenelubricants", i32::MIN)] {
             assert_eq!(hash_code(text), hash, "{text}");
         }

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_shortest_decimal_goes_up() {
+    fn rounds_the_shortest_decimal_half_up() {
         let golden = [
             (0.125, 2, "0.13"),
             (0.375, 2, "0.38"),
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_float_has_only_its_own_digits() {
+    fn float_is_printed_with_f32_precision() {
         for (value, text) in [(0.1, "0.1"), (0.001, "0.001"), (9.999999e-4, "9.999999E-4"), (1e7, "1.0E7"), (f32::MAX, "3.4028235E38")] {
             assert_eq!(float(value), text);
         }

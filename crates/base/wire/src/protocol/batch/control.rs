@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_type_is_found_again_by_its_key() {
+    fn control_type_round_trips_through_its_key() {
         for id in 0..7 {
             let control_type = ControlRecordType::from_id(id).unwrap();
             assert_eq!(control_type.id(), id);

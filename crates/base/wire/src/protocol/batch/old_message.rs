@@ -23,7 +23,7 @@ const OVERHEAD: usize = 12;
 /// The length of a message of magic 0 without key and value.
 const SMALLEST_LENGTH: i32 = 14;
 /// The largest size of a decompressed message.
-const MOST_BYTES: usize = 256 << 20;
+const MAX_BYTES: usize = 256 << 20;
 /// The attribute that says the broker has set the timestamp of the whole message set.
 const LOG_APPEND_TIME: i8 = 0x08;
 
@@ -82,7 +82,7 @@ impl OldMessage {
         match split(bytes) {
             Split::Message(message) => OldMessage::parse(&message).map_err(|reason| BatchError::InvalidBatch(reason.to_owned())),
             Split::Invalid(length) => Err(BatchError::InvalidLength { position: 0, length }),
-            Split::Cut(needed) => Err(truncated(needed)),
+            Split::Truncated(needed) => Err(truncated(needed)),
         }
     }
 
@@ -116,7 +116,7 @@ impl OldMessage {
 
     /// Returns the actual messages: this one, or those that it contains. An error is the reason.
     pub fn messages(&self) -> Result<OldMessages, String> {
-        self.messages_within(MOST_BYTES)
+        self.messages_within(MAX_BYTES)
     }
 
     fn messages_within(&self, limit: usize) -> Result<OldMessages, String> {
@@ -154,16 +154,16 @@ enum Split {
     /// A length that is impossible for a message.
     Invalid(i32),
     /// An incomplete message, which needs this many bytes.
-    Cut(usize),
+    Truncated(usize),
 }
 
 fn split(bytes: &Bytes) -> Split {
-    let Some(length) = bytes.get(8..).and_then(|rest| rest.first_chunk::<4>()) else { return Split::Cut(OVERHEAD) };
+    let Some(length) = bytes.get(8..).and_then(|rest| rest.first_chunk::<4>()) else { return Split::Truncated(OVERHEAD) };
     let length = i32::from_be_bytes(*length);
     match usize::try_from(length) {
         Ok(size) if length >= SMALLEST_LENGTH => match OVERHEAD + size {
             end if end <= bytes.len() => Split::Message(bytes.slice(..end)),
-            end => Split::Cut(end),
+            end => Split::Truncated(end),
         },
         _ => Split::Invalid(length),
     }
@@ -179,7 +179,7 @@ fn last_offset(content: &Bytes) -> Result<Option<i64>, String> {
                 rest = rest.slice(message.len()..);
             }
             Split::Invalid(length) => return Err(format!("a message has the impossible length {length}")),
-            Split::Cut(_) => return Ok(last),
+            Split::Truncated(_) => return Ok(last),
         }
     }
 }
@@ -282,7 +282,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn wrappers_that_hold_nothing_good_are_refused() {
+    fn wrappers_with_invalid_content_are_rejected() {
         let refused = |attributes, value: Option<&[u8]>| inner(&parse(message(5, attributes, Some(1), None, value))).expect_err("refused");
         assert!(refused(1, None).contains("null value"));
         assert!(refused(1, Some(&compressed(Compression::Gzip, &[]))).contains("no inner records"));

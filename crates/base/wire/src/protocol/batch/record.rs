@@ -136,15 +136,15 @@ pub struct RecordSummary {
 
 /// The base values that convert a record's deltas to offsets and timestamps.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Base {
+pub(super) struct DeltaBase {
     offset: i64,
     timestamp: i64,
     log_append_time: Option<i64>,
 }
 
-impl Base {
-    pub(super) fn of(header: &BatchHeader) -> Base {
-        Base {
+impl DeltaBase {
+    pub(super) fn of(header: &BatchHeader) -> DeltaBase {
+        DeltaBase {
             offset: header.base_offset,
             timestamp: header.base_timestamp,
             log_append_time: (header.timestamp_type() == TimestampType::LogAppendTime).then_some(header.max_timestamp),
@@ -164,7 +164,7 @@ impl Base {
 
 /// Parses a record's body: everything that its length field counts.
 #[inline]
-pub(super) fn parse_body(body: &[u8], base: Base) -> Result<RecordRef<'_>, &'static str> {
+pub(super) fn parse_body(body: &[u8], base: DeltaBase) -> Result<RecordRef<'_>, &'static str> {
     let mut cursor = Cursor::new(body);
     let attributes = cursor.byte()? as i8;
     let timestamp = base.timestamp(cursor.varlong()?);
@@ -192,7 +192,7 @@ pub(super) fn parse_body(body: &[u8], base: Base) -> Result<RecordRef<'_>, &'sta
 }
 
 /// As [`parse_body`], but returns only sizes and numbers of the record at the cursor.
-pub(super) fn summarize(cursor: &mut Cursor<'_>, base: Base) -> Result<RecordSummary, &'static str> {
+pub(super) fn summarize(cursor: &mut Cursor<'_>, base: DeltaBase) -> Result<RecordSummary, &'static str> {
     let begin = cursor.position;
     let len = usize::try_from(cursor.varint()?).map_err(|_| NEGATIVE_LENGTH)?;
     let end = cursor.take(len)?.end;
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn endless_varints_are_refused() {
+    fn overlong_varints_are_rejected() {
         assert!(Cursor::new(&[0xff; 20]).varint().is_err());
         assert!(Cursor::new(&[0xff; 20]).varlong().is_err());
         assert!(Cursor::new(&[0xff; 3]).varint().is_err());

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_survey_says_what_the_summaries_say() {
+    fn fast_survey_matches_record_summaries() {
         let mut random = Random::new(7);
         let (mut surveyed, mut sound, mut broken) = (0, 0, 0);
         for _ in 0..20_000 {

@@ -37,7 +37,7 @@ fn collect(batch: &BatchView<'_>) -> Vec<Record> {
 }
 
 #[test]
-fn records_come_back_by_every_way() {
+fn records_round_trip_through_every_reader() {
     for compression in Compression::ALL {
         let bytes = built(compression);
         let batch = BatchView::parse(&bytes).unwrap();

@@ -2,7 +2,7 @@
 
 use super::header::{BatchHeader, compute_crc};
 use super::record::{
-    Base, Cursor, ENDS_EARLY, LONGER_THAN_CONTENT, NEGATIVE_LENGTH, NULL_HEADER_KEY, Varints, header_count, parse_body, summarize,
+    DeltaBase, Cursor, ENDS_EARLY, LONGER_THAN_CONTENT, NEGATIVE_LENGTH, NULL_HEADER_KEY, Varints, header_count, parse_body, summarize,
     varint_size,
 };
 use super::survey::{Survey, survey};
@@ -100,7 +100,7 @@ impl<'a> BatchView<'a> {
 
     /// As [`BatchView::records`], with other limits.
     pub fn records_within(&self, limits: DecompressionLimits) -> RecordIter<'a> {
-        RecordIter { owner: None, walk: Walk::new(self, limits) }
+        RecordIter { owner: None, walk: RecordCursor::new(self, limits) }
     }
 
     /// As [`BatchView::records`], but the records of an uncompressed batch are slices of `owner`,
@@ -110,7 +110,7 @@ impl<'a> BatchView<'a> {
         let outer = owner.as_ptr_range();
         let inner = self.bytes.as_ptr_range();
         let within = outer.start <= inner.start && inner.end <= outer.end;
-        RecordIter { owner: within.then(|| owner.clone()), walk: Walk::new(self, DecompressionLimits::default()) }
+        RecordIter { owner: within.then(|| owner.clone()), walk: RecordCursor::new(self, DecompressionLimits::default()) }
     }
 
     /// Returns all uncompressed records at once: the batch's own bytes, or `buffer` after
@@ -144,7 +144,7 @@ impl<'a> BatchView<'a> {
         unpacked: &'b [u8],
         mut visit: impl FnMut(RecordRef<'b>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut walk = Walk::over(&self.header, unpacked);
+        let mut walk = RecordCursor::over(&self.header, unpacked);
         while let Some(body) = walk.next_plain() {
             visit(walk.parse(body?)?)?;
         }
@@ -158,7 +158,7 @@ impl<'a> BatchView<'a> {
         limits: DecompressionLimits,
         mut visit: impl FnMut(RecordRef<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut walk = Walk::new(self, limits);
+        let mut walk = RecordCursor::new(self, limits);
         let mut buffer = Vec::new();
         while let Some(body) = walk.next_body(&mut buffer) {
             visit(walk.parse(body?)?)?;
@@ -177,14 +177,14 @@ impl<'a> BatchView<'a> {
     /// through a small buffer. The structure is checked as strictly as in the other methods. Ends
     /// after the first error.
     pub fn summaries(&self, limits: DecompressionLimits) -> Summaries<'a> {
-        Summaries { walk: Walk::new(self, limits) }
+        Summaries { walk: RecordCursor::new(self, limits) }
     }
 }
 
 /// The owned records of a batch.
 pub struct RecordIter<'a> {
     owner: Option<Bytes>,
-    walk: Walk<'a>,
+    walk: RecordCursor<'a>,
 }
 
 impl Iterator for RecordIter<'_> {
@@ -210,7 +210,7 @@ impl Iterator for RecordIter<'_> {
 
 /// The summaries of a batch's records.
 pub struct Summaries<'a> {
-    walk: Walk<'a>,
+    walk: RecordCursor<'a>,
 }
 
 impl Iterator for Summaries<'_> {
@@ -222,8 +222,8 @@ impl Iterator for Summaries<'_> {
 }
 
 /// Iterates over the records of a batch, for readers that need different parts of them.
-struct Walk<'a> {
-    base: Base,
+struct RecordCursor<'a> {
+    base: DeltaBase,
     limits: DecompressionLimits,
     /// The number of records that the header declares.
     count: usize,
@@ -239,17 +239,17 @@ enum Source<'a> {
     Ended(Option<BatchError>),
 }
 
-impl<'a> Walk<'a> {
+impl<'a> RecordCursor<'a> {
     /// Returns an iterator over uncompressed records, whatever codec the header names.
     fn over(header: &BatchHeader, unpacked: &'a [u8]) -> Self {
         let plain = Source::Plain(Cursor::new(unpacked));
-        let source = Self::nothing_of(header).map_or(plain, Source::Ended);
+        let source = Self::end_if_empty(header).map_or(plain, Source::Ended);
         let count = usize::try_from(header.record_count).unwrap_or(0);
-        Walk { base: Base::of(header), limits: DecompressionLimits::default(), count, read: 0, source }
+        RecordCursor { base: DeltaBase::of(header), limits: DecompressionLimits::default(), count, read: 0, source }
     }
 
     /// For a batch without records, returns the error (if any) that ends iteration. Else `None`.
-    fn nothing_of(header: &BatchHeader) -> Option<Option<BatchError>> {
+    fn end_if_empty(header: &BatchHeader) -> Option<Option<BatchError>> {
         match header.record_count {
             0 => Some(None),
             ..0 => {
@@ -260,7 +260,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Returns the body of the next record of [`Walk::over`].
+    /// Returns the body of the next record of [`RecordCursor::over`].
     fn next_plain(&mut self) -> Option<Result<&'a [u8], BatchError>> {
         self.step(
             |cursor| {
@@ -274,7 +274,7 @@ impl<'a> Walk<'a> {
 
     fn new(batch: &BatchView<'a>, limits: DecompressionLimits) -> Self {
         let header = batch.header();
-        let source = match (Self::nothing_of(header), header.compression()) {
+        let source = match (Self::end_if_empty(header), header.compression()) {
             (Some(end), _) => Source::Ended(end),
             (None, Err(error)) => Source::Ended(Some(error)),
             (None, Ok(Compression::None)) => Source::Plain(Cursor::new(batch.payload())),
@@ -286,7 +286,7 @@ impl<'a> Walk<'a> {
                 Err(error) => Source::Ended(Some(BatchError::Decompression { index: 0, reason: error.to_string() })),
             },
         };
-        Walk { base: Base::of(header), limits, count: usize::try_from(header.record_count).unwrap_or(0), read: 0, source }
+        RecordCursor { base: DeltaBase::of(header), limits, count: usize::try_from(header.record_count).unwrap_or(0), read: 0, source }
     }
 
     /// Returns the next record's body: a slice of the batch, or the whole of `buffer`.
@@ -347,7 +347,7 @@ impl<'a> Walk<'a> {
         }))
     }
 
-    /// Parses the body that [`Walk::next_body`] returned last.
+    /// Parses the body that [`RecordCursor::next_body`] returned last.
     fn parse<'b>(&mut self, body: &'b [u8]) -> Result<RecordRef<'b>, BatchError> {
         parse_body(body, self.base).map_err(|reason| {
             self.source = Source::Ended(None);
@@ -415,7 +415,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    fn summary(&mut self, base: Base) -> Result<RecordSummary, StreamError> {
+    fn summary(&mut self, base: DeltaBase) -> Result<RecordSummary, StreamError> {
         let len = self.length()?;
         let mut body = StreamedBody { stream: self, remaining: len };
         let attributes = body.byte()? as i8;

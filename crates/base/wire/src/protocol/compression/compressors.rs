@@ -11,15 +11,15 @@ use std::thread::LocalKey;
 use libdeflater::CompressionLvl;
 
 /// A cached compressor and its level. A request for another level replaces it.
-type Kept<C> = RefCell<Option<(i32, C)>>;
+type CachedCompressor<C> = RefCell<Option<(i32, C)>>;
 
 thread_local! {
-    static GZIP: Kept<libdeflater::Compressor> = const { RefCell::new(None) };
-    static ZSTD: Kept<zstd::bulk::Compressor<'static>> = const { RefCell::new(None) };
+    static GZIP: CachedCompressor<libdeflater::Compressor> = const { RefCell::new(None) };
+    static ZSTD: CachedCompressor<zstd::bulk::Compressor<'static>> = const { RefCell::new(None) };
 }
 
-fn with_kept<C, T>(
-    kept: &'static LocalKey<Kept<C>>,
+fn with_cached<C, T>(
+    kept: &'static LocalKey<CachedCompressor<C>>,
     level: i32,
     make: impl FnOnce() -> io::Result<C>,
     compress: impl FnOnce(&mut C) -> io::Result<T>,
@@ -36,7 +36,7 @@ fn with_kept<C, T>(
 /// Appends `input` to `out` as one gzip member. `level` is 1 to 9.
 pub(super) fn gzip_into(level: i32, input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     let make = || Ok(libdeflater::Compressor::new(CompressionLvl::new(level).map_err(|_| io::ErrorKind::InvalidInput)?));
-    with_kept(&GZIP, level, make, |compressor| {
+    with_cached(&GZIP, level, make, |compressor| {
         let start = out.len();
         out.resize(start + compressor.gzip_compress_bound(input.len()), 0);
         let size = compressor.gzip_compress(input, &mut out[start..]).map_err(io::Error::other)?;
@@ -47,7 +47,7 @@ pub(super) fn gzip_into(level: i32, input: &[u8], out: &mut Vec<u8>) -> io::Resu
 
 /// Appends `input` to `out` as one zstd frame that declares its size.
 pub(super) fn zstd_into(level: i32, input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
-    with_kept(
+    with_cached(
         &ZSTD,
         level,
         || zstd::bulk::Compressor::new(level),

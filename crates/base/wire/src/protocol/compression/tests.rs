@@ -6,7 +6,7 @@ fn text(len: usize) -> Vec<u8> {
 }
 
 #[test]
-fn every_codec_gives_back_what_it_took() {
+fn every_codec_round_trips() {
     for compression in Compression::ALL {
         for input in [text(0), text(1), text(1000), text(200_000), (0..=255u8).cycle().take(70_000).collect()] {
             let mut out = b"before".to_vec();
@@ -27,7 +27,7 @@ fn more_than_the_limit_is_an_error() {
 }
 
 #[test]
-fn levels_are_kafkas() {
+fn compression_levels_match_kafka() {
     for (compression, good, bad) in [
         (Compression::Gzip, vec![-1, 1, 9], vec![0, 10, -2]),
         (Compression::Lz4, vec![1, 17], vec![0, 18, -1]),
@@ -64,7 +64,7 @@ fn a_raw_snappy_block_is_read() {
 }
 
 #[test]
-fn snappy_streams_put_together_are_read() {
+fn concatenated_snappy_streams_are_read() {
     let mut out = Vec::new();
     Compression::Snappy.compress_into(None, b"one ", &mut out).unwrap();
     Compression::Snappy.compress_into(None, b"two", &mut out).unwrap();
@@ -119,7 +119,7 @@ fn lz4_frames_kafka_cannot_read_are_refused() {
 }
 
 #[test]
-fn cut_streams_are_errors() {
+fn truncated_streams_are_errors() {
     for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
         let mut out = Vec::new();
         compression.compress_into(None, &text(1000), &mut out).unwrap();

@@ -53,18 +53,18 @@ pub(super) fn assign(topics: &TopicRacks, racks: &Racks<'_>, claims: Claims<'_>)
     }
     builder.under_min.sort_unstable();
     builder.at_min.sort_unstable();
-    unassigned.shared_sort_by_key(|partition| racks.members_near.get(partition).copied().unwrap_or(0));
+    unassigned.shared_sort_by_key(|partition| racks.members_in_rack.get(partition).copied().unwrap_or(0));
     if racks.matter() {
         let mut next = 0;
-        unassigned.retain(|partition| !builder.assign_near(partition, &mut next));
+        unassigned.retain(|partition| !builder.assign_in_rack(partition, &mut next));
     }
-    builder.deal(&unassigned);
+    builder.assign_round_robin(&unassigned);
     (builder.assignment, builder.moving)
 }
 
 impl<'a> Builder<'a> {
     fn keep_owned(&mut self, member: &'a str, owned: Vec<TopicPartition>, assigned: &mut BTreeSet<TopicPartition>) {
-        let (far, mut kept): (Vec<_>, Vec<_>) = owned.into_iter().partition(|partition| self.racks.is_far(member, partition));
+        let (far, mut kept): (Vec<_>, Vec<_>) = owned.into_iter().partition(|partition| self.racks.is_off_rack(member, partition));
         self.maybe_revoked.extend(far.into_iter().map(|partition| (partition, member)));
         kept.shared_sort_by(|a, b| (a.partition, &a.topic).cmp(&(b.partition, &b.topic)));
         kept.retain(|partition| !self.disputed.contains(partition));
@@ -111,12 +111,12 @@ impl<'a> Builder<'a> {
 impl Builder<'_> {
     fn near(&self, partition: &TopicPartition, members: &[&str], first: usize) -> Option<usize> {
         let mut order = (0..members.len()).map(|at| (first + at) % members.len());
-        order.find(|at| self.racks.is_near(members[*at], partition))
+        order.find(|at| self.racks.is_in_rack(members[*at], partition))
     }
 
     /// Assigns a partition to a member in one of its racks. Members with too few partitions take
     /// turns, from `next` on. Returns false if there is no such member.
-    fn assign_near(&mut self, partition: &TopicPartition, next: &mut usize) -> bool {
+    fn assign_in_rack(&mut self, partition: &TopicPartition, next: &mut usize) -> bool {
         if let Some(at) = self.near(partition, &self.under_min, *next) {
             let member = self.under_min[at];
             let count = self.count(member) + 1;
@@ -147,7 +147,7 @@ impl Builder<'_> {
     }
 
     /// Assigns partitions to the members with too few in turn, then to those with the minimum.
-    fn deal(&mut self, unassigned: &[TopicPartition]) {
+    fn assign_round_robin(&mut self, unassigned: &[TopicPartition]) {
         let mut at = 0;
         for partition in unassigned {
             let from_under = !self.under_min.is_empty();

@@ -8,7 +8,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::java::hash::{bucket, capacity};
 use ottla_wire::internal::{Collect, SharedSort};
 
-use super::{Claims, NO_GENERATION, Previous, Racks};
+use super::{Claims, NO_GENERATION, PreviousAssignment, Racks};
 use crate::consumer::assignors::{Assignment, Member, TopicRacks};
 
 struct Builder<'a> {
@@ -80,14 +80,14 @@ impl<'a> Movements<'a> {
 
     /// Returns a partition of the same topic that moved in the opposite direction, if there is one,
     /// so that it returns. Otherwise returns `partition`.
-    fn rather(&self, partition: &TopicPartition, from: &'a str, to: &'a str) -> TopicPartition {
+    fn partition_to_move(&self, partition: &TopicPartition, from: &'a str, to: &'a str) -> TopicPartition {
         let Some(pairs) = self.by_topic.get(&partition.topic) else { return partition.clone() };
         let from = self.of_partition.get(partition).map_or(from, |(source, _)| source);
         pairs.get(&(to, from)).and_then(HashOrdered::first).unwrap_or(partition).clone()
     }
 }
 
-pub(super) fn assign(topics: &TopicRacks, members: &[Member], previous: &[Previous], racks: &Racks<'_>, claims: Claims<'_>) -> Assignment {
+pub(super) fn assign(topics: &TopicRacks, members: &[Member], previous: &[PreviousAssignment], racks: &Racks<'_>, claims: Claims<'_>) -> Assignment {
     let mut before: HashMap<TopicPartition, (&str, i32)> = HashMap::new();
     for (member, previous) in members.iter().zip(previous) {
         let generation = match previous.generation {
@@ -133,7 +133,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], previous: &[Previo
     for member in members {
         let Some(list) = builder.current.get_mut(member.id.as_str()) else { continue };
         list.retain(|partition| {
-            let keep = member.topics.contains(&partition.topic) && !racks.is_far(&member.id, partition);
+            let keep = member.topics.contains(&partition.topic) && !racks.is_off_rack(&member.id, partition);
             revoked |= !keep;
             keep
         });
@@ -181,7 +181,7 @@ impl<'a> Builder<'a> {
     /// this to members in the partition's racks.
     fn place(&mut self, partition: &TopicPartition, near: bool) -> bool {
         let fits =
-            |(_, member): &&(usize, &'a str)| self.wants(member, &partition.topic) && (!near || !self.racks.is_far(member, partition));
+            |(_, member): &&(usize, &'a str)| self.wants(member, &partition.topic) && (!near || !self.racks.is_off_rack(member, partition));
         let Some(&(count, member)) = self.order.iter().find(fits) else { return false };
         self.order.remove(&(count, member));
         self.current.entry(member).or_default().push(partition.clone());
@@ -271,7 +271,7 @@ impl<'a> Builder<'a> {
                 }
                 let others = self.members_of.get(partition.topic.as_str()).into_iter().flatten();
                 if others.into_iter().any(|other| self.current.contains_key(other) && count > self.count(other) + 1) {
-                    self.give_to_least(partition);
+                    self.move_to_least_loaded(partition);
                     modified = true;
                 }
             }
@@ -282,7 +282,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    fn give_to_least(&mut self, partition: &TopicPartition) {
+    fn move_to_least_loaded(&mut self, partition: &TopicPartition) {
         let least = self.order.iter().find(|(_, member)| self.wants(member, &partition.topic));
         if let Some(&(_, member)) = least {
             self.give(partition, member);
@@ -292,7 +292,7 @@ impl<'a> Builder<'a> {
     /// Moves `partition` to a member, or returns another one of its topic that came from there.
     fn give(&mut self, partition: &TopicPartition, to: &'a str) {
         let Some(&from) = self.owner.get(partition) else { return };
-        let partition = self.movements.rather(partition, from, to);
+        let partition = self.movements.partition_to_move(partition, from, to);
         let Some(&from) = self.owner.get(&partition) else { return };
         self.order.remove(&(self.count(from), from));
         self.order.remove(&(self.count(to), to));

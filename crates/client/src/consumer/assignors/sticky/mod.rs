@@ -29,7 +29,7 @@ pub(super) enum Kind {
     Cooperative,
 }
 
-struct Previous {
+struct PreviousAssignment {
     partitions: Vec<TopicPartition>,
     generation: Option<i32>,
 }
@@ -40,7 +40,7 @@ struct Racks<'a> {
     of_members: HashMap<&'a str, &'a str>,
     of_partitions: HashMap<TopicPartition, &'a BTreeSet<String>>,
     /// How many members are in a rack of the partition.
-    members_near: HashMap<TopicPartition, usize>,
+    members_in_rack: HashMap<TopicPartition, usize>,
 }
 
 impl<'a> Racks<'a> {
@@ -55,7 +55,7 @@ impl<'a> Racks<'a> {
             for (partition, near) in partitions.iter().enumerate() {
                 let count = of_members.values().filter(|rack| near.contains(**rack)).count();
                 let partition = TopicPartition::new(topic.as_str(), partition as i32);
-                racks.members_near.insert(partition.clone(), count);
+                racks.members_in_rack.insert(partition.clone(), count);
                 racks.of_partitions.insert(partition, near);
             }
         }
@@ -72,13 +72,13 @@ impl<'a> Racks<'a> {
         !self.of_members.is_empty()
     }
 
-    fn is_far(&self, member: &str, partition: &TopicPartition) -> bool {
+    fn is_off_rack(&self, member: &str, partition: &TopicPartition) -> bool {
         let Some(rack) = self.of_members.get(member) else { return false };
         !self.of_partitions.get(partition).is_some_and(|racks| racks.contains(*rack))
     }
 
-    fn is_near(&self, member: &str, partition: &TopicPartition) -> bool {
-        self.of_members.contains_key(member) && !self.is_far(member, partition)
+    fn is_in_rack(&self, member: &str, partition: &TopicPartition) -> bool {
+        self.of_members.contains_key(member) && !self.is_off_rack(member, partition)
     }
 }
 
@@ -88,15 +88,15 @@ struct Claims<'a> {
     owned: Vec<(&'a str, Vec<TopicPartition>)>,
     /// Partitions that two members claim in the same generation.
     disputed: BTreeSet<TopicPartition>,
-    all_want_the_same: bool,
+    same_subscriptions: bool,
     max_generation: i32,
 }
 
 pub(super) fn assign(topics: &TopicRacks, members: &[Member], kind: Kind) -> Assignment {
-    let previous: Vec<Previous> = members.iter().map(|member| previous(member, kind)).collect();
+    let previous: Vec<PreviousAssignment> = members.iter().map(|member| previous(member, kind)).collect();
     let racks = Racks::new(topics, members);
     let claims = claims(topics, members, &previous);
-    let (mut assignment, moving) = if claims.all_want_the_same {
+    let (mut assignment, moving) = if claims.same_subscriptions {
         constrained::assign(topics, &racks, claims)
     } else {
         let assignment = general::assign(topics, members, &previous, &racks, claims);
@@ -113,15 +113,15 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], kind: Kind) -> Ass
     assignment
 }
 
-fn claims<'a>(topics: &TopicRacks, members: &'a [Member], previous: &[Previous]) -> Claims<'a> {
-    let mut claims = Claims { owned: Vec::new(), disputed: BTreeSet::new(), all_want_the_same: true, max_generation: NO_GENERATION };
+fn claims<'a>(topics: &TopicRacks, members: &'a [Member], previous: &[PreviousAssignment]) -> Claims<'a> {
+    let mut claims = Claims { owned: Vec::new(), disputed: BTreeSet::new(), same_subscriptions: true, max_generation: NO_GENERATION };
     let mut wanted: HashSet<&str> = HashSet::new();
     let mut owners: HashMap<TopicPartition, usize> = HashMap::new();
     for (at, (member, before)) in members.iter().zip(previous).enumerate() {
         if wanted.is_empty() {
             wanted.extend(member.topics.iter().map(String::as_str));
         } else if member.topics.len() != wanted.len() || !member.topics.iter().all(|topic| wanted.contains(topic.as_str())) {
-            claims.all_want_the_same = false;
+            claims.same_subscriptions = false;
         }
         let generation = before.generation.unwrap_or(NO_GENERATION);
         claims.max_generation = claims.max_generation.max(generation);
@@ -168,20 +168,20 @@ fn moving(members: &[Member], assignment: &Assignment) -> BTreeMap<TopicPartitio
     added
 }
 
-fn previous(member: &Member, kind: Kind) -> Previous {
+fn previous(member: &Member, kind: Kind) -> PreviousAssignment {
     match kind {
         Kind::Cooperative => {
             let generation = member.generation.or_else(|| {
                 let bytes = member.user_data.clone()?;
                 Some(Reader::new(bytes).i32().unwrap_or(NO_GENERATION))
             });
-            Previous { partitions: member.owned_partitions.clone(), generation }
+            PreviousAssignment { partitions: member.owned_partitions.clone(), generation }
         }
         Kind::Eager => match member.user_data.clone().filter(|bytes| !bytes.is_empty()) {
-            None => Previous { partitions: Vec::new(), generation: None },
+            None => PreviousAssignment { partitions: Vec::new(), generation: None },
             Some(bytes) => match read_user_data(bytes) {
                 Ok(previous) => previous,
-                Err(_) => Previous { partitions: Vec::new(), generation: Some(NO_GENERATION) },
+                Err(_) => PreviousAssignment { partitions: Vec::new(), generation: Some(NO_GENERATION) },
             },
         },
     }
@@ -207,7 +207,7 @@ pub(super) fn write_user_data(partitions: &[TopicPartition], generation: i32) ->
     bytes.freeze()
 }
 
-fn read_user_data(bytes: Bytes) -> Result<Previous, DecodeError> {
+fn read_user_data(bytes: Bytes) -> Result<PreviousAssignment, DecodeError> {
     let mut reader = Reader::new(bytes);
     let topics = reader.array(false, "previous_assignment", |reader| {
         let topic = reader.string(false, "topic")?;
@@ -217,5 +217,5 @@ fn read_user_data(bytes: Bytes) -> Result<Previous, DecodeError> {
     let generation = reader.i32().ok();
     let partitions =
         topics.into_iter().flat_map(|(topic, partitions)| partitions.into_iter().map(move |it| TopicPartition::new(topic.clone(), it)));
-    Ok(Previous { partitions: partitions.collect(), generation })
+    Ok(PreviousAssignment { partitions: partitions.collect(), generation })
 }

@@ -2,8 +2,8 @@
 //!
 //! Source: their config classes.
 
-use super::Fate::{Lacking, Missed};
-use super::{Original, Rule, TUNES_JAVA, converted, renamed};
+use super::KeyPolicy::{Unsupported, Ignored};
+use super::{Original, Rule, JAVA_TUNING, converted, renamed};
 
 pub(super) const ORIGINALS: &[Original] = &[
     ("io.aiven.kafka.connect.opensearch.", &[OPENSEARCH]),
@@ -15,14 +15,14 @@ pub(super) const ORIGINALS: &[Original] = &[
 ];
 
 const OPENSEARCH: &[Rule] =
-    &[("aws.*", Lacking("requests are not signed for AWS. Set connection.username and connection.password instead"))];
+    &[("aws.*", Unsupported("requests are not signed for AWS. Set connection.username and connection.password instead"))];
 
 const HTTP: &[Rule] = &[
-    ("kafka.retry.backoff.ms oauth2.token.renew.on.status.codes", TUNES_JAVA),
+    ("kafka.retry.backoff.ms oauth2.token.renew.on.status.codes", JAVA_TUNING),
     (
         "oauth2.request.client.id.property=client_id oauth2.request.client.secret.property=client_secret \
          oauth2.request.grant.type.property=grant_type",
-        Lacking("a request for a token has the standard names. Remove it if the issuer takes those"),
+        Unsupported("a request for a token has the standard names. Remove it if the issuer takes those"),
     ),
 ];
 
@@ -34,38 +34,38 @@ const REDIS: &[Rule] = &[renamed("redis.key", "redis.keyspace"), converted("redi
 const PLAIN_REDIS: &[Rule] = &[(
     "redis.ssl.provider redis.auto.reconnect.enabled redis.request.queue.size redis.socket.tcp.no.delay.enabled \
      redis.socket.keep.alive.enabled",
-    TUNES_JAVA,
+    JAVA_TUNING,
 )];
 
 const MONGODB: &[Rule] = &[
-    ("mongo.errors.tolerance mongo.errors.log.enable", Missed("errors.tolerance and errors.log.enable decide alone")),
-    ("server.api.version", Missed("no version of the server's API is demanded")),
+    ("mongo.errors.tolerance mongo.errors.log.enable", Ignored("errors.tolerance and errors.log.enable decide alone")),
+    ("server.api.version", Ignored("no version of the server's API is demanded")),
     (
         "connection.ssl.* mongo.custom.auth.mechanism.enable=false",
-        Lacking("TLS and the login come from connection.uri alone. Put them there instead"),
+        Unsupported("TLS and the login come from connection.uri alone. Put them there instead"),
     ),
 ];
 
 const MONGODB_SINK: &[Rule] = &[
-    ("max.num.retries retries.defer.timeout", TUNES_JAVA),
-    ("rate.limiting.every.n=0 rate.limiting.timeout=0", Missed("the sink makes no pauses")),
-    ("bulk.write.ordered", Missed("documents are always written in order")),
+    ("max.num.retries retries.defer.timeout", JAVA_TUNING),
+    ("rate.limiting.every.n=0 rate.limiting.timeout=0", Ignored("the sink makes no pauses")),
+    ("bulk.write.ordered", Ignored("documents are always written in order")),
     (
         "key.projection.type=none key.projection.list value.projection.type=none value.projection.list \
          field.renamer.*=[] field.value.transformer*",
-        Lacking("the sink changes no fields. Drop or rename them with ReplaceField instead"),
+        Unsupported("the sink changes no fields. Drop or rename them with ReplaceField instead"),
     ),
     (
         "namespace.mapper=com.mongodb.kafka.connect.sink.namespace.mapping.DefaultNamespaceMapper",
-        Lacking("Java classes do not run here. Name each topic's collection in topic.override.TOPIC.collection instead"),
+        Unsupported("Java classes do not run here. Name each topic's collection in topic.override.TOPIC.collection instead"),
     ),
     (
         "delete.writemodel.strategy=com.mongodb.kafka.connect.sink.writemodel.strategy.DeleteOneDefaultStrategy",
-        Lacking("a tombstone deletes the document with its _id. Remove it if that is the right one"),
+        Unsupported("a tombstone deletes the document with its _id. Remove it if that is the right one"),
     ),
-    ("document.id.strategy.uuid.format=string", Lacking("a UUID is written as a string. Remove it if the readers allow that")),
-    ("timeseries.*=false", Lacking("the sink makes no time series and converts no times. Remove it if the collection exists")),
-    ("csfle.*=false", Lacking("fields would not be encrypted. Run this connector on a Java worker")),
+    ("document.id.strategy.uuid.format=string", Unsupported("a UUID is written as a string. Remove it if the readers allow that")),
+    ("timeseries.*=false", Unsupported("the sink makes no time series and converts no times. Remove it if the collection exists")),
+    ("csfle.*=false", Unsupported("fields would not be encrypted. Run this connector on a Java worker")),
 ];
 
 const MONGODB_SOURCE: &[Rule] = &[
@@ -74,13 +74,13 @@ const MONGODB_SOURCE: &[Rule] = &[
     (
         "copy.existing.max.threads copy.existing.queue.size copy.existing.allow.disk.use startup.mode.copy.existing.max.threads \
          startup.mode.copy.existing.queue.size startup.mode.copy.existing.allow.disk.use",
-        TUNES_JAVA,
+        JAVA_TUNING,
     ),
-    ("heartbeat.interval.ms", Missed("no heartbeats are written")),
-    ("errors.deadletterqueue.topic.name mongo.errors.deadletterqueue.topic.name", Missed("the source writes no dead letters")),
-    ("collation", Lacking("the pipeline would match other documents. Remove it if it compares no text")),
+    ("heartbeat.interval.ms", Ignored("no heartbeats are written")),
+    ("errors.deadletterqueue.topic.name mongo.errors.deadletterqueue.topic.name", Ignored("the source writes no dead letters")),
+    ("collation", Unsupported("the pipeline would match other documents. Remove it if it compares no text")),
     (
         "topic.mapper=com.mongodb.kafka.connect.source.topic.mapping.DefaultTopicMapper",
-        Lacking("Java classes do not run here. Name the topics in topic.namespace.map instead"),
+        Unsupported("Java classes do not run here. Name the topics in topic.namespace.map instead"),
     ),
 ];

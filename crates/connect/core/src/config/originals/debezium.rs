@@ -4,10 +4,10 @@
 
 use ottla_client::ClientKind::{Consumer, Producer};
 use ottla_connect_api::Properties;
-use ottla_connect_rest::Fit;
+use ottla_connect_rest::ConfigCompat;
 
-use super::Fate::{Idle, Lacking, Missed, Nearest, OfClient, OfDebeziumsDriver, OldValue, Renamed};
-use super::{NO_JMX, OF_JDBC, Original, Rule, Successor, TUNES_JAVA, converted, renamed};
+use super::KeyPolicy::{NoEffect, Unsupported, Ignored, Fallback, ClientPrefix, DebeziumDriverPrefix, OldValue, Renamed};
+use super::{NO_JMX, OF_JDBC, Original, Rule, Successor, JAVA_TUNING, converted, renamed};
 use crate::config::layout::{MAX_ALIASES, items};
 
 pub(super) const ORIGINALS: &[Original] = &[
@@ -43,63 +43,63 @@ const CAPTURE: &[Rule] = &[
     renamed("column.blacklist", "column.exclude.list"),
     renamed("heartbeat.topics.prefix", "topic.heartbeat.prefix"),
     SANITIZED_NAMES,
-    ("signal.consumer.*", OfClient(Consumer)),
+    ("signal.consumer.*", ClientPrefix(Consumer)),
     (
         "connection.validation.timeout.ms executor.shutdown.timeout.ms legacy.snapshot.max.threads poll.dispatch.interval.ms \
          query.fetch.size rows.fetch.size queue.provider.type snapshot.max.threads.multiplier snapshot.tables.order.by.row.count \
          snapshot.scan.all.columns.force topic.cache.size signal.emit.failure.* offset.activity.monitor.interval.ms",
-        TUNES_JAVA,
+        JAVA_TUNING,
     ),
     ("custom.metric.tags advanced.metrics.enable statistics.metrics.enabled", NO_JMX),
-    ("errors.max.retries retriable.restart.connector.wait.ms", Idle("the worker restarts a failed task, with its own backoff")),
-    ("snapshot.delay.ms=0 streaming.delay.ms=0", Idle("a snapshot and the stream begin at once")),
-    ("event.processing.failure.handling.mode", Idle("a change that cannot be read always fails the task, and is never skipped")),
-    ("include.schema.comments", Missed("schemas get no comments")),
-    ("notification.enabled.channels", Missed("no notifications are sent")),
-    ("guardrail.collections.max=0", Missed("the number of tables has no limit")),
-    ("openlineage.integration.enabled=false", Missed("no lineage is reported")),
-    ("column.mask.* column.truncate.*", Lacking("values cannot be hashed. Mask the columns with column.mask.with.N.chars instead")),
-    ("snapshot.query.mode=select_all", Lacking("Java classes do not run here. Write the queries in snapshot.select.statement.overrides")),
+    ("errors.max.retries retriable.restart.connector.wait.ms", NoEffect("the worker restarts a failed task, with its own backoff")),
+    ("snapshot.delay.ms=0 streaming.delay.ms=0", NoEffect("a snapshot and the stream begin at once")),
+    ("event.processing.failure.handling.mode", NoEffect("a change that cannot be read always fails the task, and is never skipped")),
+    ("include.schema.comments", Ignored("schemas get no comments")),
+    ("notification.enabled.channels", Ignored("no notifications are sent")),
+    ("guardrail.collections.max=0", Ignored("the number of tables has no limit")),
+    ("openlineage.integration.enabled=false", Ignored("no lineage is reported")),
+    ("column.mask.* column.truncate.*", Unsupported("values cannot be hashed. Mask the columns with column.mask.with.N.chars instead")),
+    ("snapshot.query.mode=select_all", Unsupported("Java classes do not run here. Write the queries in snapshot.select.statement.overrides")),
     (
         "source.struct.version=v2 sourceinfo.struct.maker transaction.metadata.factory",
-        Lacking("events have only the usual form. Remove it if their consumers can read that"),
+        Unsupported("events have only the usual form. Remove it if their consumers can read that"),
     ),
     (
         "transaction.topic=${database.server.name}.transaction",
-        Lacking("that topic's name begins with topic.prefix and a dot. Put the rest of the name into topic.transaction instead"),
+        Unsupported("that topic's name begins with topic.prefix and a dot. Put the rest of the name into topic.transaction instead"),
     ),
-    ("database.connection.factory.class", Lacking("Java classes do not run here. Remove it if the host and the password will do")),
-    ("database.* driver.*", OfDebeziumsDriver),
+    ("database.connection.factory.class", Unsupported("Java classes do not run here. Remove it if the host and the password will do")),
+    ("database.* driver.*", DebeziumDriverPrefix),
 ];
 
 const POSTGRES: &[Rule] = &[
     renamed("schema.whitelist", "schema.include.list"),
     renamed("schema.blacklist", "schema.exclude.list"),
-    ("toasted.value.placeholder", Renamed(Successor { name: "unavailable.value.placeholder", values: &[], is_weaker: true })),
+    ("toasted.value.placeholder", Renamed(Successor { name: "unavailable.value.placeholder", values: &[], old_key_wins: true })),
     converted("truncate.handling.mode", "skipped.operations", &[("include", "none"), ("skip", "t")]),
     converted("database.ssl", "database.sslmode", &[("true", "verify-full"), ("false", "prefer")]),
     ("snapshot.mode=exported", OldValue("initial")),
-    ("database.history database.history.* schema.history.*", Idle("the connector for PostgreSQL keeps no history of schemas")),
-    ("database.whitelist database.blacklist database.include.list database.exclude.list", Idle("only database.dbname is captured")),
-    ("create.slot.command.timeout lsn.flush.timeout.* slot.seek.to.known.offset.on.start schema.refresh.mode", TUNES_JAVA),
+    ("database.history database.history.* schema.history.*", NoEffect("the connector for PostgreSQL keeps no history of schemas")),
+    ("database.whitelist database.blacklist database.include.list database.exclude.list", NoEffect("only database.dbname is captured")),
+    ("create.slot.command.timeout lsn.flush.timeout.* slot.seek.to.known.offset.on.start schema.refresh.mode", JAVA_TUNING),
     (
         "plugin.name=decoderbufs|wal2json|wal2json_rds|wal2json_streaming|wal2json_rds_streaming",
-        Nearest("pgoutput", "only pgoutput is read, which needs a publication and a slot of its own"),
+        Fallback("pgoutput", "only pgoutput is read, which needs a publication and a slot of its own"),
     ),
-    ("snapshot.isolation.mode=read_committed|read_uncommitted", Nearest("repeatable_read", "a snapshot always sees one moment")),
+    ("snapshot.isolation.mode=read_committed|read_uncommitted", Fallback("repeatable_read", "a snapshot always sees one moment")),
     (
         "slot.drop.on.stop slot.drop_on_stop=false",
-        Idle("each restart would lose changes. The slot outlasts the connector, and fills the disk until you drop it"),
+        NoEffect("each restart would lose changes. The slot outlasts the connector, and fills the disk until you drop it"),
     ),
-    ("xmin.fetch.interval.ms", Missed("events have no xmin")),
-    ("slot.stream.params", Lacking("they may choose tables. Choose those with table.include.list instead")),
-    ("database.initial.statements", Lacking("no statements are run. Give the user those settings with ALTER ROLE instead")),
-    ("topic.selection.strategy=topic_per_table", Lacking("each table has its topic. Join topics with ByLogicalTableRouter instead")),
+    ("xmin.fetch.interval.ms", Ignored("events have no xmin")),
+    ("slot.stream.params", Unsupported("they may choose tables. Choose those with table.include.list instead")),
+    ("database.initial.statements", Unsupported("no statements are run. Give the user those settings with ALTER ROLE instead")),
+    ("topic.selection.strategy=topic_per_table", Unsupported("each table has its topic. Join topics with ByLogicalTableRouter instead")),
     (
         "database.sslfactory=org.postgresql.ssl.NonValidatingFactory|org.postgresql.ssl.LibPQFactory",
-        Lacking("there is no JDBC driver to take it. Replace it with database.sslmode=verify-full"),
+        Unsupported("there is no JDBC driver to take it. Replace it with database.sslmode=verify-full"),
     ),
-    ("driver.ssl*", Lacking("there is no JDBC driver to take it. Begin its name with database in place of driver")),
+    ("driver.ssl*", Unsupported("there is no JDBC driver to take it. Begin its name with database in place of driver")),
 ];
 
 const HISTORIES: &[(&str, &str)] = &[
@@ -117,31 +117,31 @@ const MYSQL: &[Rule] = &[
     (
         "schema.history.internal.producer.key.serializer schema.history.internal.producer.value.serializer \
          schema.history.internal.consumer.key.deserializer schema.history.internal.consumer.value.deserializer",
-        Idle("the history is always text"),
+        NoEffect("the history is always text"),
     ),
-    ("schema.history.internal.producer.*", OfClient(Producer)),
-    ("schema.history.internal.consumer.*", OfClient(Consumer)),
+    ("schema.history.internal.producer.*", ClientPrefix(Producer)),
+    ("schema.history.internal.consumer.*", ClientPrefix(Consumer)),
     (
         "binlog.net.read.timeout database.server.id.offset database.jdbc.driver database.protocol ddl.parser.mode ddl.parser.type \
          use.nongraceful.disconnect schema.history.internal.memory.optimization schema.history.internal.kafka.buffer.batch.size",
-        TUNES_JAVA,
+        JAVA_TUNING,
     ),
-    ("gtid.new.channel.position=earliest", Idle("the transactions of a new server are read from the first")),
-    ("gtid.ignore.on.recovery=false", Missed("the task continues at the GTIDs of its offset")),
-    ("snapshot.new.tables=off", Missed("the rows of a table that joins the lists are read only by ottla connect snapshot")),
-    ("snapshot.mode=never", Nearest("no_data", "without an offset, the task begins at the end of the binlog and not at its start")),
+    ("gtid.new.channel.position=earliest", NoEffect("the transactions of a new server are read from the first")),
+    ("gtid.ignore.on.recovery=false", Ignored("the task continues at the GTIDs of its offset")),
+    ("snapshot.new.tables=off", Ignored("the rows of a table that joins the lists are read only by ottla connect snapshot")),
+    ("snapshot.mode=never", Fallback("no_data", "without an offset, the task begins at the end of the binlog and not at its start")),
     (
         "snapshot.locking.mode=minimal_percona|minimal_percona_no_table_locks",
-        Nearest("minimal", "a snapshot stops all writers for a moment, and takes no backup lock"),
+        Fallback("minimal", "a snapshot stops all writers for a moment, and takes no backup lock"),
     ),
     // Debezium always sets the driver's sslMode, which makes the driver ignore these.
     (
         "database.useSSL=false database.requireSSL=false database.verifyServerCertificate=false",
-        Idle("database.ssl.mode alone asks for TLS, as in Debezium"),
+        NoEffect("database.ssl.mode alone asks for TLS, as in Debezium"),
     ),
     (
         "database.trustCertificateKeyStoreUrl database.clientCertificateKeyStoreUrl database.serverSslCert",
-        Lacking("there is no JDBC driver to take it. Name PEM files in database.ssl.truststore and database.ssl.keystore instead"),
+        Unsupported("there is no JDBC driver to take it. Name PEM files in database.ssl.truststore and database.ssl.keystore instead"),
     ),
 ];
 
@@ -154,37 +154,37 @@ const MONGODB: &[Rule] = &[
     renamed("field.blacklist", "field.exclude.list"),
     renamed("heartbeat.topics.prefix", "topic.heartbeat.prefix"),
     renamed("initial.sync.max.threads", "snapshot.max.threads"),
-    ("mongodb.hosts", Lacking("the servers are named in another form now. Write them into mongodb.connection.string instead")),
+    ("mongodb.hosts", Unsupported("the servers are named in another form now. Write them into mongodb.connection.string instead")),
     // A user coming from a relational connector who just removed these would capture everything.
     (
         "table.include.list table.exclude.list",
-        Lacking("MongoDB has no tables. Choose its collections with collection.include.list or collection.exclude.list instead"),
+        Unsupported("MongoDB has no tables. Choose its collections with collection.include.list or collection.exclude.list instead"),
     ),
-    ("column.exclude.list", Lacking("MongoDB has no columns. Leave its fields out with field.exclude.list instead")),
+    ("column.exclude.list", Unsupported("MongoDB has no columns. Leave its fields out with field.exclude.list instead")),
 ];
 
 const SINK: &[Rule] = &[
     renamed("table.name.format", "collection.name.format"),
     renamed("table.naming.strategy", "collection.naming.strategy"),
     renamed("database.time_zone", "use.time.zone"),
-    ("collection.table.format", Idle("Debezium ignores it too")),
-    ("hibernate.default_schema hibernate.default_catalog", Lacking("there is no Hibernate. Name it in collection.name.format instead")),
-    ("hibernate.* dialect.starrocks.catalog.name", TUNES_JAVA),
+    ("collection.table.format", NoEffect("Debezium ignores it too")),
+    ("hibernate.default_schema hibernate.default_catalog", Unsupported("there is no Hibernate. Name it in collection.name.format instead")),
+    ("hibernate.* dialect.starrocks.catalog.name", JAVA_TUNING),
     (
         "collection.naming.prefix collection.naming.suffix collection.naming.style=default",
-        Lacking("the names of tables come from collection.name.format alone. Write the whole name there instead"),
+        Unsupported("the names of tables come from collection.name.format alone. Write the whole name there instead"),
     ),
     (
         "column.naming.prefix column.naming.suffix column.naming.style=default",
-        Lacking("a column has the name of its field. Rename the fields with ReplaceField instead"),
+        Unsupported("a column has the name of its field. Rename the fields with ReplaceField instead"),
     ),
 ];
 
 const EXTRACT_KEYS: &[Rule] = &[
-    ("drop.deletes", Renamed(Successor { name: "delete.handling.mode", values: &[("true", "drop"), ("false", "none")], is_weaker: true })),
+    ("drop.deletes", Renamed(Successor { name: "delete.handling.mode", values: &[("true", "drop"), ("false", "none")], old_key_wins: true })),
     // Without the `source.` prefix, `ts_ms` would mean the processing time.
     converted("add.source.fields", "add.fields", &[("ts_ms", "source.ts_ms:ts_ms")]),
-    ("operation.header=false", Lacking("the header has another name now. Replace it with add.headers=op")),
+    ("operation.header=false", Unsupported("the header has another name now. Replace it with add.headers=op")),
 ];
 
 const OUTBOX: &[Rule] = &[
@@ -194,13 +194,13 @@ const OUTBOX: &[Rule] = &[
     renamed("table.field.payload.id", "table.field.event.key"),
     renamed("table.field.payload", "table.field.event.payload"),
     renamed("table.field.schema.version", "table.field.event.schema.version"),
-    ("tracing.span.context.field tracing.operation.name tracing.with.context.field.only", Idle("ottla records no spans")),
+    ("tracing.span.context.field tracing.operation.name tracing.with.context.field.only", NoEffect("ottla records no spans")),
 ];
 
 const SERVER_NAME: &str = "database.server.name";
-const OF_DELETES: [&str; 4] = ["delete.tombstone.handling.mode", "delete.handling.mode", "drop.tombstones", "drop.deletes"];
+const DELETE_KEYS: [&str; 4] = ["delete.tombstone.handling.mode", "delete.handling.mode", "drop.tombstones", "drop.deletes"];
 
-fn is_of_version_1(class: &str, config: &Properties) -> bool {
+fn is_debezium_1(class: &str, config: &Properties) -> bool {
     let is_source = class.starts_with("io.debezium.connector.") && !class.contains(".jdbc.");
     is_source && config.contains_key(SERVER_NAME) && !config.contains_key("topic.prefix")
 }
@@ -208,7 +208,7 @@ fn is_of_version_1(class: &str, config: &Properties) -> bool {
 /// Returns the settings that preserve the defaults of the Debezium version a config was written
 /// for, as (legacy key that reveals the version, key, value).
 pub(in crate::config) fn old_defaults(class: &str, config: &Properties) -> Vec<(String, String, String)> {
-    let is_old = is_of_version_1(class, config);
+    let is_old = is_debezium_1(class, config);
     let mut defaults = Vec::new();
     let mut add = |shows_age: &str, key: &str, value: &str| defaults.push((shows_age.to_owned(), key.to_owned(), value.to_owned()));
     if is_old {
@@ -218,10 +218,10 @@ pub(in crate::config) fn old_defaults(class: &str, config: &Properties) -> Vec<(
             add(SERVER_NAME, "field.name.adjustment.mode", "avro");
         }
     }
-    for (prefix, transform) in undecided_on_deletes(config) {
+    for (prefix, transform) in without_delete_mode(config) {
         match transform {
-            "UnwrapFromEnvelope" => add(&format!("{prefix}type"), &format!("{prefix}{}", OF_DELETES[0]), "drop"),
-            "ExtractNewRecordState" if is_old => add(SERVER_NAME, &format!("{prefix}{}", OF_DELETES[0]), "drop"),
+            "UnwrapFromEnvelope" => add(&format!("{prefix}type"), &format!("{prefix}{}", DELETE_KEYS[0]), "drop"),
+            "ExtractNewRecordState" if is_old => add(SERVER_NAME, &format!("{prefix}{}", DELETE_KEYS[0]), "drop"),
             _ => {}
         }
     }
@@ -231,11 +231,11 @@ pub(in crate::config) fn old_defaults(class: &str, config: &Properties) -> Vec<(
 }
 
 /// Returns the prefix and the short class of each transform that has no key about deletes.
-fn undecided_on_deletes(config: &Properties) -> impl Iterator<Item = (String, &str)> {
+fn without_delete_mode(config: &Properties) -> impl Iterator<Item = (String, &str)> {
     items(config, "transforms").take(MAX_ALIASES).filter_map(|alias| {
         let prefix = format!("transforms.{alias}.");
         let class = config.get(&format!("{prefix}type"))?.trim().rsplit('.').next()?;
-        let is_decided = OF_DELETES.iter().any(|name| config.contains_key(&format!("{prefix}{name}")));
+        let is_decided = DELETE_KEYS.iter().any(|name| config.contains_key(&format!("{prefix}{name}")));
         (!is_decided).then_some((prefix, class))
     })
 }
@@ -246,7 +246,7 @@ fn skipped_truncates(class: &str, config: &Properties) -> Option<(String, String
     const SKIPPED: &str = "skipped.operations";
     let shows_age = match config.get(MODE).filter(|_| class.starts_with(OF_POSTGRES)) {
         Some(mode) => mode.trim().eq_ignore_ascii_case("skip").then_some(MODE)?,
-        None => is_of_version_1(class, config).then_some(SERVER_NAME)?,
+        None => is_debezium_1(class, config).then_some(SERVER_NAME)?,
     };
     if !config.contains_key(SKIPPED) || items(config, SKIPPED).any(|code| code == "t") {
         return None;
@@ -256,14 +256,14 @@ fn skipped_truncates(class: &str, config: &Properties) -> Option<(String, String
 }
 
 /// Adds compatibility notes on implicit state: the slot's plugin, and version-specific defaults.
-pub(in crate::config) fn note_unstated(class: &str, config: &Properties, fit: &mut Fit) {
+pub(in crate::config) fn note_implicit_settings(class: &str, config: &Properties, fit: &mut ConfigCompat) {
     let plugin = config.get("plugin.name").map(|name| name.trim().to_ascii_lowercase());
     if class.starts_with(OF_POSTGRES) && plugin.is_some_and(|name| name == "decoderbufs" || name.starts_with("wal2json")) {
         fit.errors.push("Its slot has the plugin that plugin.name names. ottla reads only a slot of pgoutput.".to_owned());
     }
-    let is_old = is_of_version_1(class, config);
-    for (prefix, _) in undecided_on_deletes(config).filter(|(_, transform)| *transform == "ExtractNewRecordState" && !is_old) {
-        let key = OF_DELETES[0];
+    let is_old = is_debezium_1(class, config);
+    for (prefix, _) in without_delete_mode(config).filter(|(_, transform)| *transform == "ExtractNewRecordState" && !is_old) {
+        let key = DELETE_KEYS[0];
         fit.differences
             .push(format!("Deletes become tombstones. Before 3.2, Debezium dropped them; to keep that, set {prefix}{key}=drop."));
     }

@@ -5,16 +5,16 @@
 //! Source: `PGProperty` of pgjdbc 42.7, `PropertyKey` of Connector/J 9.1, and `Configuration` of
 //! MariaDB's driver 3.5.
 
-use super::Fate::Lacking;
-use super::{Entry, Rule, entries};
+use super::KeyPolicy::Unsupported;
+use super::{RuleKey, Rule, entries};
 
 /// The parameters that our drivers for the JDBC connectors read.
-pub(in crate::config) const TAKEN: &str = "user password options currentSchema ApplicationName tcpKeepAlive connectTimeout loginTimeout \
+pub(in crate::config) const SUPPORTED: &str = "user password options currentSchema ApplicationName tcpKeepAlive connectTimeout loginTimeout \
     socketTimeout ssl sslmode sslfactory sslrootcert sslcert sslkey sslpassword useSSL requireSSL verifyServerCertificate \
     trustServerCertificate trustCertificateKeyStoreUrl serverSslCert clientCertificateKeyStoreUrl keyStore characterEncoding \
     zeroDateTimeBehavior foreign_keys journal_mode synchronous busy_timeout";
 
-const OF_CONNECTIONS: &[Rule] = &[
+const CONNECTION_RULES: &[Rule] = &[
     (
         "authenticationPluginClassName authenticationPlugins channelBinding=disable|prefer clientCertificateKeyStoreUrl credentialType \
          defaultAuthenticationPlugin disabledAuthenticationPlugins enabledSslCipherSuites enabledSslProtocolSuites=TLSv1.2 \
@@ -22,35 +22,35 @@ const OF_CONNECTIONS: &[Rule] = &[
          idTokenFile jaasApplicationName kerberosServerName keyStore ociConfigFile password1 password2 password3 requireAuth \
          restrictedAuth serverRSAPublicKeyFile serverSslCert servicePrincipalName sslContextProvider sslhostnameverifier \
          sslpasswordcallback tlsCiphersuites tlsSocketType tlsVersions=TLSv1.2|TLSv1.2,TLSv1.3 trustCertificateKeyStoreUrl trustStore",
-        Lacking("the connection would be protected in another way than it says. Remove it if the connector's own keys for TLS will do"),
+        Unsupported("the connection would be protected in another way than it says. Remove it if the connector's own keys for TLS will do"),
     ),
     (
         "localSocket pipe service socketFactory socksProxyHost targetServerType=any|primary|master",
-        Lacking("the connector connects straight to its host and port. Remove it if that is the right server"),
+        Unsupported("the connector connects straight to its host and port. Remove it if that is the right server"),
     ),
     (
         "initSql options propertiesTransform queryInterceptors sessionVariables",
-        Lacking("there is no JDBC driver to take it. Remove it if the user's own settings in the database can do the same"),
+        Unsupported("there is no JDBC driver to take it. Remove it if the user's own settings in the database can do the same"),
     ),
 ];
 
 /// Parameters that change values in JDBC connectors. Debezium mostly bypasses its driver.
-const OF_VALUES: &[Rule] = &[(
+const VALUE_RULES: &[Rule] = &[(
     "blobsAreStrings=false characterSetResults=UTF-8|utf8 connectionCollation convertBooleanToNumeric=false date_class date_precision \
      date_string_format forceConnectionTimeZoneToSession=false jdbcCompliantTruncation=true maxRows=-1 padCharsWithSpace=false \
      preserveInstants=true readOnly=false sendFractionalSeconds=true timezone tinyInt1isBit=true transactionIsolation \
      transformedBitIsBoolean=false uuidAsString=false yearIsDateType=true",
-    Lacking("Java's driver reads or writes other values with it. Remove it if the usual ones will do"),
+    Unsupported("Java's driver reads or writes other values with it. Remove it if the usual ones will do"),
 )];
 
 /// Returns the rule for a driver parameter that is unsafe to ignore.
-pub(in crate::config) fn weighty(parameter: &str, reads_values: bool) -> Option<Entry> {
-    let of_values = if reads_values { OF_VALUES } else { &[] };
-    entries(OF_CONNECTIONS).chain(entries(of_values)).find(|entry| entry.name.eq_ignore_ascii_case(parameter))
+pub(in crate::config) fn significant_rule(parameter: &str, reads_values: bool) -> Option<RuleKey> {
+    let of_values = if reads_values { VALUE_RULES } else { &[] };
+    entries(CONNECTION_RULES).chain(entries(of_values)).find(|entry| entry.name.eq_ignore_ascii_case(parameter))
 }
 
 /// Returns whether `url` is for a database that ottla has no driver for.
-pub(in crate::config) fn is_foreign_url(url: &str) -> bool {
+pub(in crate::config) fn is_unsupported_url(url: &str) -> bool {
     let driver = url.trim().strip_prefix("jdbc:").and_then(|rest| rest.split(':').next());
     driver.is_some_and(|driver| !["postgresql", "mysql", "mariadb", "sqlite"].contains(&driver))
 }

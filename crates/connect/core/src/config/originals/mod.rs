@@ -12,32 +12,32 @@ mod kafka;
 
 use ottla_client::ClientKind;
 
-pub(super) use self::debezium::{OLD_CLASSES, note_unstated, old_defaults};
+pub(super) use self::debezium::{OLD_CLASSES, note_implicit_settings, old_defaults};
 
 #[derive(Clone, Copy)]
-pub(super) enum Fate {
+pub(super) enum KeyPolicy {
     /// The key is applied under a new name.
     Renamed(Successor),
     /// The deprecated value named by the rule is replaced with this one.
     OldValue(&'static str),
     /// Unsupported values. Holds the fallback for stored configs, and how it differs.
-    Nearest(&'static str, &'static str),
+    Fallback(&'static str, &'static str),
     /// Still applied here, but ignored by newer Java versions. Holds the advice.
     Outdated(&'static str),
     /// The key has no effect, for this reason.
-    Idle(&'static str),
+    NoEffect(&'static str),
     /// Unsupported, but ignoring it loses or exposes no record. Rejected only in new configs.
-    Missed(&'static str),
+    Ignored(&'static str),
     /// Unsupported, and ignoring it would change the records. Holds the reason and the advice.
-    Lacking(&'static str),
+    Unsupported(&'static str),
     /// A prefix for Kafka client properties.
-    OfClient(ClientKind),
+    ClientPrefix(ClientKind),
     /// A prefix for a cluster's address and authentication properties.
-    OfConnection,
+    ConnectionPrefix,
     /// A prefix for parameters that Debezium passes to a JDBC driver.
-    OfDebeziumsDriver,
+    DebeziumDriverPrefix,
     /// A prefix for parameters that a JDBC connector passes to its driver.
-    OfDriver,
+    DriverPrefix,
     /// It is a JDBC URL, and so chooses a driver.
     Url,
 }
@@ -48,24 +48,24 @@ pub(super) struct Successor {
     /// Old values with the new ones. A value that is not listed stays as it is.
     pub(super) values: &'static [(&'static str, &'static str)],
     /// Whether the original preferred the old key to the new one.
-    pub(super) is_weaker: bool,
+    pub(super) old_key_wins: bool,
 }
 
 /// Space-separated keys, and how they are handled. `NAME*` matches a prefix, and `NAME=A|B` lists
 /// the values that match ottla's behavior.
-pub(super) type Rule = (&'static str, Fate);
+pub(super) type Rule = (&'static str, KeyPolicy);
 
 const fn renamed(old: &'static str, name: &'static str) -> Rule {
     converted(old, name, &[])
 }
 
 const fn converted(old: &'static str, name: &'static str, values: &'static [(&'static str, &'static str)]) -> Rule {
-    (old, Fate::Renamed(Successor { name, values, is_weaker: false }))
+    (old, KeyPolicy::Renamed(Successor { name, values, old_key_wins: false }))
 }
 
-const TUNES_JAVA: Fate = Fate::Idle("it only tunes the Java original");
-const OF_JDBC: &[Rule] = &[("connection.url", Fate::Url), ("connection.*", Fate::OfDriver)];
-const NO_JMX: Fate = Fate::Idle("ottla has no JMX, and its worker has /metrics");
+const JAVA_TUNING: KeyPolicy = KeyPolicy::NoEffect("it only tunes the Java original");
+const OF_JDBC: &[Rule] = &[("connection.url", KeyPolicy::Url), ("connection.*", KeyPolicy::DriverPrefix)];
+const NO_JMX: KeyPolicy = KeyPolicy::NoEffect("ottla has no JMX, and its worker has /metrics");
 
 /// A class name prefix and its rules. The first rule that matches a key wins.
 type Original = (&'static str, &'static [&'static [Rule]]);
@@ -83,18 +83,18 @@ pub(super) fn is_fully_known(class: &str) -> bool {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Entry {
+pub(super) struct RuleKey {
     /// The key or key prefix.
     pub(super) name: &'static str,
     pub(super) is_prefix: bool,
     values: &'static str,
-    pub(super) fate: Fate,
+    pub(super) policy: KeyPolicy,
 }
 
-impl Entry {
-    fn new(word: &'static str, fate: Fate) -> Entry {
+impl RuleKey {
+    fn new(word: &'static str, policy: KeyPolicy) -> RuleKey {
         let (name, values) = word.split_once('=').unwrap_or((word, ""));
-        Entry { name: name.trim_end_matches('*'), is_prefix: name.ends_with('*'), values, fate }
+        RuleKey { name: name.trim_end_matches('*'), is_prefix: name.ends_with('*'), values, policy }
     }
 
     /// If `key` matches this entry, returns the part after the entry's name.
@@ -107,29 +107,29 @@ impl Entry {
     }
 }
 
-fn entries(rules: &'static [Rule]) -> impl Iterator<Item = Entry> {
-    rules.iter().flat_map(|(words, fate)| words.split_whitespace().map(|word| Entry::new(word, *fate)))
+fn entries(rules: &'static [Rule]) -> impl Iterator<Item = RuleKey> {
+    rules.iter().flat_map(|(words, policy)| words.split_whitespace().map(|word| RuleKey::new(word, *policy)))
 }
 
 /// Returns the entries of a class. A connector also has those of the keys that the worker reads.
-pub(super) fn entries_of(class: &str, is_connector: bool) -> Vec<Entry> {
-    let common = is_connector.then_some(kafka::OF_CONNECTORS);
+pub(super) fn entries_of(class: &str, is_connector: bool) -> Vec<RuleKey> {
+    let common = is_connector.then_some(kafka::CONNECTOR_RULES);
     common.into_iter().chain(rules_of(class).unwrap_or_default().iter().copied()).flat_map(entries).collect()
 }
 
 /// Returns each old name of a class's keys, with the new one.
 pub fn renamed_keys(class: &str) -> Vec<(&'static str, &'static str)> {
-    let names = |entry: Entry| if let Fate::Renamed(successor) = entry.fate { Some((entry.name, successor.name)) } else { None };
+    let names = |entry: RuleKey| if let KeyPolicy::Renamed(successor) = entry.policy { Some((entry.name, successor.name)) } else { None };
     entries_of(class, false).into_iter().filter_map(names).collect()
 }
 
 /// Returns a key and a value for each entry of a class, so that a test can try them all.
 pub fn samples_of_original_keys(class: &str) -> Vec<(String, &'static str)> {
-    let sample = |entry: Entry| {
+    let sample = |entry: RuleKey| {
         let key = format!("{}{}", entry.name, if entry.is_prefix { "kafka.topic" } else { "" });
-        match entry.fate {
-            Fate::Renamed(successor) => (key, successor.values.first().map_or("7", |(old, _)| *old)),
-            Fate::OldValue(_) | Fate::Nearest(..) => (key, entry.values.split('|').next().unwrap_or_default()),
+        match entry.policy {
+            KeyPolicy::Renamed(successor) => (key, successor.values.first().map_or("7", |(old, _)| *old)),
+            KeyPolicy::OldValue(_) | KeyPolicy::Fallback(..) => (key, entry.values.split('|').next().unwrap_or_default()),
             _ => (key, "7"),
         }
     };

@@ -43,14 +43,14 @@ pub(crate) struct Assignor {
 }
 
 /// One member's jobs during a rebalance.
-struct Load<'a> {
+struct WorkerLoad<'a> {
     member: &'a str,
     url: &'a str,
     kept: Vec<&'a Job>,
     result: Assignment,
 }
 
-impl<'a> Load<'a> {
+impl<'a> WorkerLoad<'a> {
     fn assign(&mut self, job: &'a Job) {
         self.kept.push(job);
         self.result.assigned.insert(job.clone());
@@ -67,7 +67,7 @@ impl Assignor {
     }
 
     /// Like [`Assignor::assign`], but the reserved jobs go to their designated member.
-    pub(crate) fn assign_but(
+    pub(crate) fn assign_with_reserved(
         &mut self,
         reserved: &Reserved<'_>,
         protocol: Protocol,
@@ -105,9 +105,9 @@ impl Assignor {
         members: &Members,
         now: Duration,
     ) -> BTreeMap<String, Assignment> {
-        let mut loads: Vec<Load<'_>> = members
+        let mut loads: Vec<WorkerLoad<'_>> = members
             .iter()
-            .map(|(member, state)| Load { member, url: &state.url, kept: Vec::new(), result: Assignment::default() })
+            .map(|(member, state)| WorkerLoad { member, url: &state.url, kept: Vec::new(), result: Assignment::default() })
             .collect();
         let mut holders: BTreeMap<&Job, usize> = BTreeMap::new();
         for job in members.values().filter(|_| protocol != Protocol::Eager).flat_map(|state| &state.held) {
@@ -165,7 +165,7 @@ impl Assignor {
 
 /// Takes from each member what it has beyond its share of `total`. A job that was assigned in this
 /// round has not started, and is free at once.
-fn revoke_excess<'a>(loads: &mut [Load<'a>], of_tasks: bool, total: usize, free: &mut Vec<&'a Job>) {
+fn revoke_excess<'a>(loads: &mut [WorkerLoad<'a>], of_tasks: bool, total: usize, free: &mut Vec<&'a Job>) {
     let members = loads.len();
     loads.shared_sort_by_cached_key(|load| Reverse(load.count(of_tasks)));
     for (rank, load) in loads.iter_mut().enumerate() {
@@ -243,21 +243,21 @@ mod tests {
         let reserved = Reserved { member: "b", jobs: &|job| job.task.is_none() };
         let connectors = |state: &WorkerState| state.held.iter().filter(|job| job.task.is_none()).count();
         for expected in [[0, 1], [0, 2], [0, 2]] {
-            let assignments = assignor.assign_but(&reserved, Protocol::Sessioned, &jobs, &members, SECOND);
+            let assignments = assignor.assign_with_reserved(&reserved, Protocol::Sessioned, &jobs, &members, SECOND);
             for (id, state) in &mut members {
                 state.held = &(&state.held - &assignments[id].revoked) | &assignments[id].assigned;
             }
             assert_eq!([connectors(&members["a"]), connectors(&members["b"])], expected);
             assert_eq!(members["a"].held.len(), 2);
         }
-        let eager = assignor.assign_but(&reserved, Protocol::Eager, &jobs, &members, SECOND);
+        let eager = assignor.assign_with_reserved(&reserved, Protocol::Eager, &jobs, &members, SECOND);
         assert_eq!([eager["a"].assigned.len(), eager["b"].assigned.len()], [2, 4]);
     }
 
     proptest! {
         /// Members start with arbitrary jobs, including duplicates and deleted ones.
         #[test]
-        fn two_rounds_give_each_job_to_one_member_and_all_an_equal_share(
+        fn assignment_is_unique_and_balanced_after_two_rounds(
             tasks in prop::collection::vec(0..6_u32, 0..5),
             held in prop::collection::vec(prop::collection::vec((0..6_u8, prop::option::of(0..7_u32)), 0..12), 1..5),
         ) {

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::internal::{BoxFuture, Group, GroupProtocol, Interruption, Next};
+use ottla_client::internal::{BoxFuture, Group, GroupProtocol, Interruption, NextStep};
 use ottla_client::{ClientError, ErrorCode};
 use ottla_connect_core::storage::Job;
 use ottla_wire::internal::Collect;
@@ -23,13 +23,13 @@ use tracing::{error, info, warn};
 use super::assignor::{Assignor, Members, Reserved};
 use super::lease::Lease;
 use super::protocol::{Assignment, Protocol, WorkerState};
-use crate::herder::core::{Core, PATIENCE};
+use crate::herder::core::{Core, CONFIG_TIMEOUT};
 use crate::herder::membership::Leader;
 use crate::herder::schedule::Schedule;
 use crate::herder::settings::{ClusterSettings, NO_URL};
 
 /// The backoff before rejoining after a rejection or a failed assignment.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
+const REJOIN_BACKOFF: Duration = Duration::from_secs(1);
 
 pub(in crate::herder) struct Member<'a> {
     core: &'a Arc<Core>,
@@ -97,7 +97,7 @@ impl<'a> Member<'a> {
             }
         }
         let urls: BTreeSet<&str> = members.values().map(|state| state.url.as_str()).collect_set();
-        if urls.len() < members.len() && self.core.surroundings.leader_client.is_some() {
+        if urls.len() < members.len() && self.core.context.leader_client.is_some() {
             warn!(
                 "two workers advertise the same URL, so they cannot reach each other; give each its own listeners or rest.advertised.host.name"
             );
@@ -111,14 +111,14 @@ impl<'a> Member<'a> {
         let reserved = Reserved { member: &response.leader, jobs: &is_reserved };
         let mut assignments = match is_failed {
             true => BTreeMap::new(),
-            false => self.assignor.assign_but(&reserved, protocol, &configs.jobs(), &members, self.began.elapsed()),
+            false => self.assignor.assign_with_reserved(&reserved, protocol, &configs.jobs(), &members, self.began.elapsed()),
         };
         self.owners.clear();
         for (id, state) in &members {
             let assigned = assignments.get(id).into_iter().flat_map(|assignment| &assignment.assigned);
             self.owners.extend(state.held.iter().chain(assigned).map(|job| (job.clone(), state.url.clone())));
         }
-        let (leader, leader_url, revision) = (&response.leader, &self.core.surroundings.url, configs.revision.max(furthest));
+        let (leader, leader_url, revision) = (&response.leader, &self.core.context.url, configs.revision.max(furthest));
         let encode = |id: &String| {
             let jobs = assignments.remove(id).unwrap_or_default();
             let assignment = Assignment { is_failed, leader: leader.clone(), leader_url: leader_url.clone(), revision, ..jobs };
@@ -136,11 +136,11 @@ impl<'a> Member<'a> {
         if !self.catch_up(revision).await {
             self.is_behind = true;
             self.lease.give_up("this worker cannot read the config topic within worker.sync.timeout.ms");
-            return Err(Next::Leave("taking too long to read the log").into());
+            return Err(NextStep::Leave("taking too long to read the log").into());
         }
         if is_failed {
-            sleep(REFUSAL_PAUSE).await;
-            return Err(Next::Join.into());
+            sleep(REJOIN_BACKOFF).await;
+            return Err(NextStep::Join.into());
         }
         (self.protocol, self.refusal) = (Some(protocol), None);
         self.core.membership.send_modify(|group| {
@@ -160,7 +160,7 @@ impl<'a> Member<'a> {
         });
         // A process that was paused since the join must not start what it was given.
         if !self.core.membership.borrow().is_member() {
-            return Err(Next::Join.into());
+            return Err(NextStep::Join.into());
         }
         if !(assigned.is_empty() && revoked.is_empty()) {
             info!("generation {generation}: {} connectors and tasks assigned to this worker, {} revoked", assigned.len(), revoked.len());
@@ -180,7 +180,7 @@ impl<'a> Member<'a> {
             });
         }
         // The leader assigns what was revoked when it sees that it has stopped.
-        if revoked.is_empty() { Ok(()) } else { Err(Next::Join.into()) }
+        if revoked.is_empty() { Ok(()) } else { Err(NextStep::Join.into()) }
     }
 }
 
@@ -193,26 +193,26 @@ impl GroupProtocol for Member<'_> {
         "connect"
     }
 
-    fn wait_outside(&mut self) -> BoxFuture<'_, Next> {
+    fn wait_to_join(&mut self) -> BoxFuture<'_, NextStep> {
         Box::pin(async move {
             if std::mem::take(&mut self.is_behind) {
                 sleep(self.settings.unsync_backoff).await;
                 // To join and leave again and again would disturb the others.
-                while self.core.latest_configs(PATIENCE).await.is_err() {
-                    sleep(REFUSAL_PAUSE).await;
+                while self.core.latest_configs(CONFIG_TIMEOUT).await.is_err() {
+                    sleep(REJOIN_BACKOFF).await;
                 }
             }
             match (&self.refusal, self.protocol) {
                 // A rejection at startup means a misconfiguration.
-                (Some(_), None) => return Next::End,
-                (Some(_), Some(_)) => sleep(REFUSAL_PAUSE).await,
+                (Some(_), None) => return NextStep::End,
+                (Some(_), Some(_)) => sleep(REJOIN_BACKOFF).await,
                 (None, _) => {}
             }
-            Next::Join
+            NextStep::Join
         })
     }
 
-    fn on_join_prepare<'a>(&'a mut self, _group: &'a mut Group) -> BoxFuture<'a, Result<(), Next>> {
+    fn on_join_prepare<'a>(&'a mut self, _group: &'a mut Group) -> BoxFuture<'a, Result<(), NextStep>> {
         Box::pin(async move {
             self.core.membership.send_modify(|group| group.is_rebalancing = true);
             if self.protocol == Some(Protocol::Eager) {
@@ -220,7 +220,7 @@ impl GroupProtocol for Member<'_> {
             }
             self.lease.must_rejoin.store(false, Ordering::Release);
             let (revision, held) = (self.core.configs.snapshot().revision, self.core.schedule.borrow().held());
-            self.state = WorkerState { url: self.core.surroundings.url.clone(), revision, held };
+            self.state = WorkerState { url: self.core.context.url.clone(), revision, held };
             self.core.settle(&|_| true).await;
             Ok(())
         })
@@ -254,17 +254,17 @@ impl GroupProtocol for Member<'_> {
                 Ok(assignment) => self.accept(group.generation(), Protocol::named(name), assignment).await,
                 Err(error) => {
                     warn!("the leader's assignment cannot be read: {error}");
-                    sleep(REFUSAL_PAUSE).await;
-                    Err(Next::Join.into())
+                    sleep(REJOIN_BACKOFF).await;
+                    Err(NextStep::Join.into())
                 }
             }
         })
     }
 
-    fn check(&mut self, _group: &mut Group) -> Option<Next> {
+    fn check(&mut self, _group: &mut Group) -> Option<NextStep> {
         let configs = self.core.configs.snapshot();
         let is_due = self.rejoin_at.is_some_and(|due| due <= Instant::now()) || self.lease.must_rejoin.load(Ordering::Acquire);
-        (is_due || self.core.schedule.borrow().needs_rebalance(&configs)).then_some(Next::Join)
+        (is_due || self.core.schedule.borrow().needs_rebalance(&configs)).then_some(NextStep::Join)
     }
 
     fn wake(&self) -> &Notify {

@@ -186,7 +186,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_written_comes_back_and_damage_is_survived(
+        fn messages_round_trip_and_corrupt_input_does_not_panic(
             (assigned, revoked) in (jobs(), jobs()),
             (url, revision, is_failed) in (".{0,5}", 0..i64::MAX, any::<bool>()),
             (place, byte) in any::<(prop::sample::Index, u8)>(),

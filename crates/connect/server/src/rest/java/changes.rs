@@ -6,29 +6,29 @@ use bytes::Bytes;
 use hyper::header::{HeaderValue, LOCATION};
 use hyper::{Method, Response, StatusCode};
 use ottla_connect_api::Properties;
-use ottla_connect_core::config::{asks_for_java, lacking_plugins, lacks_other_class, old_names, providers_in};
+use ottla_connect_core::config::{asks_for_java, missing_plugins, lacks_other_class, old_names, providers_in};
 use ottla_connect_rest::bodies::{self, NewConnector};
 use ottla_connect_rest::encoded;
 use ottla_connect_rest::secrets::HIDDEN;
 use ottla_connect_worker::OffsetChanges;
-use ottla_resource_limits::polled_aside;
-use ottla_wire::common::inert::shell_word;
+use ottla_resource_limits::poll_blocking;
+use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
-use super::both::{Both, path_of, response};
+use super::hybrid::{HybridRequest, path_of, response};
 use crate::java::{JavaConnector, is_addressable};
-use crate::rest::error::{Refusal, Result};
+use crate::rest::error::{RestError, Result};
 use crate::rest::routes::ConnectorRoute;
 
-impl Both<'_> {
+impl HybridRequest<'_> {
     /// Returns whether a config has to run in Java. A class that neither side has is left to this
     /// worker's validation, which suggests a similar one.
     async fn needs_java(&self, config: &Properties) -> Result<bool> {
         let Some(connector) = config.get("connector.class").filter(|class| !class.trim().is_empty()) else { return Ok(false) };
         let mut is_needed = asks_for_java(config) || self.has_javas_provider(config);
-        let lacking = lacking_plugins(self.plugins, config);
+        let lacking = missing_plugins(self.plugins, config);
         let may_need =
-            is_needed || !lacking.is_empty() || polled_aside(async { lacks_other_class(self.worker, self.plugins, config) }).await;
+            is_needed || !lacking.is_empty() || poll_blocking(async { lacks_other_class(self.worker, self.plugins, config) }).await;
         if !may_need {
             return Ok(false);
         }
@@ -37,11 +37,11 @@ impl Both<'_> {
             is_needed = is_needed || self.java.has_plugin(class).await?;
         }
         match (self.java.has_plugin(connector).await?, is_needed) {
-            (false, true) => Err(Refusal::bad_request(format!(
+            (false, true) => Err(RestError::bad_request(format!(
                 "This config needs Java's worker, which lacks the class {connector}. A connector runs there as a whole, so add its jar \
                  to plugin.path."
             ))),
-            (false, false) if self.plugins.is_unlike_any_connector(connector) => Err(Refusal::bad_request(format!(
+            (false, false) if self.plugins.is_unlike_any_connector(connector) => Err(RestError::bad_request(format!(
                 "Neither ottla nor Java's worker has the class {connector}. Put its jars into a folder below plugin.path, and restart."
             ))),
             (has_connector, _) => Ok(has_connector && (is_needed || lacking.is_empty())),
@@ -60,7 +60,7 @@ impl Both<'_> {
         let path = format!("/connector-plugins/{}/config/validate", encoded(class));
         let (status, mut infos) = self.java.send(&Method::PUT, &path, &json!(config)).await?;
         if !status.is_success() {
-            self.screen(config, &mut infos).await?;
+            self.sanitize(config, &mut infos).await?;
             return Ok(vec![format!("Java's worker cannot validate it: {}", infos["message"].as_str().unwrap_or_default())]);
         }
         let has = |key: &str| infos["configs"].as_array().into_iter().flatten().any(|it| it["definition"]["name"] == key);
@@ -70,7 +70,7 @@ impl Both<'_> {
 
     async fn refuse_ignored(&self, config: &Properties, stored: &Properties) -> Result<()> {
         let refusals = self.ignored_in_java(config, stored).await?;
-        if refusals.is_empty() { Ok(()) } else { Err(Refusal::bad_request(refusals.join(" "))) }
+        if refusals.is_empty() { Ok(()) } else { Err(RestError::bad_request(refusals.join(" "))) }
     }
 
     /// Returns whether a config refers to a provider of secrets that only the child has.
@@ -80,11 +80,11 @@ impl Both<'_> {
     }
 
     pub(super) async fn create(&self) -> Result<Response<Bytes>> {
-        let new = NewConnector::of_request(self.call.body()?, &[]).map_err(Refusal::bad_request)?;
+        let new = NewConnector::of_request(self.call.body()?, &[]).map_err(RestError::bad_request)?;
         let _turn = self.java.turn(&new.name).await;
         self.herder.require_leader().await?;
         if self.native_connector(&new.name).await?.is_some() || self.java.find(&new.name).await?.is_some() {
-            return Err(Refusal::Status(StatusCode::CONFLICT, format!("Connector {} already exists", new.name)));
+            return Err(RestError::Status(StatusCode::CONFLICT, format!("Connector {} already exists", new.name)));
         }
         match self.create_in_java_if_needed(&new).await? {
             Some(created) => Ok(created),
@@ -109,7 +109,7 @@ impl Both<'_> {
 
     pub(super) async fn check_name(&self, name: &str, is_for_java: bool) -> Result<()> {
         if is_for_java && !is_addressable(name) {
-            return Err(Refusal::bad_request(format!("Java's REST API cannot address the name {name:?}; choose one without /, \\ and %")));
+            return Err(RestError::bad_request(format!("Java's REST API cannot address the name {name:?}; choose one without /, \\ and %")));
         }
         if !self.java.is_child() || !self.worker.exactly_once() {
             return Ok(());
@@ -120,7 +120,7 @@ impl Both<'_> {
             (false, Some(rest)) => self.java.find(rest).await?.map(|_| rest.to_owned()),
             (false, None) => None,
         };
-        let refusal = |rival| Refusal::bad_request(format!("{name} would have the transactional ids of {rival}; choose another name"));
+        let refusal = |rival| RestError::bad_request(format!("{name} would have the transactional ids of {rival}; choose another name"));
         rival.map_or(Ok(()), |rival| Err(refusal(rival)))
     }
 
@@ -130,7 +130,7 @@ impl Both<'_> {
         if status.is_success() {
             self.java.remember(name, Some(&answer));
         }
-        self.screen(config, &mut answer).await?;
+        self.sanitize(config, &mut answer).await?;
         Ok(response(status, &answer))
     }
 
@@ -146,7 +146,7 @@ impl Both<'_> {
                 && self.needs_java(&config).await?
             {
                 let command = format!("ottla connect move {} --java", shell_word(name));
-                return Err(Refusal::bad_request(format!(
+                return Err(RestError::bad_request(format!(
                     "This config needs Java's worker, but {name} runs natively. First run: {command}"
                 )));
             }
@@ -179,7 +179,7 @@ impl Both<'_> {
             }),
             _ => return Ok(None),
         };
-        config.and_then(|config| bodies::named(&self.call.path[1], config)).map(Some).map_err(Refusal::bad_request)
+        config.and_then(|config| bodies::named(&self.call.path[1], config)).map(Some).map_err(RestError::bad_request)
     }
 
     async fn change_in_java(&self, route: ConnectorRoute, name: &str, connector: &JavaConnector) -> Result<Response<Bytes>> {
@@ -188,13 +188,13 @@ impl Both<'_> {
         match route {
             ConnectorRoute::PutConfig | ConnectorRoute::PatchConfig => return self.reconfigure(route, name, &connector.config).await,
             ConnectorRoute::ClearLedger | ConnectorRoute::RequestSnapshots => {
-                return Err(Refusal::bad_request(format!(
+                return Err(RestError::bad_request(format!(
                     "{name} runs in Java, which keeps no ledger and takes no requests for snapshots"
                 )));
             }
             // Java would ignore the body and reset all offsets, so reject it natively.
             ConnectorRoute::ResetOffsets if !bodies::is_blank(self.call.request.body()) => return self.native().one(route).await,
-            ConnectorRoute::AlterOffsets => body = offsets_body(bodies::offsets(self.call.body()?).map_err(Refusal::bad_request)?),
+            ConnectorRoute::AlterOffsets => body = offsets_body(bodies::offsets(self.call.body()?).map_err(RestError::bad_request)?),
             ConnectorRoute::Restart => {
                 let (include_tasks, only_failed) = (self.call.flag("includeTasks")?, self.call.flag("onlyFailed")?);
                 target += &format!("?includeTasks={}&onlyFailed={}", include_tasks == Some(true), only_failed == Some(true));
@@ -205,7 +205,7 @@ impl Both<'_> {
         if route == ConnectorRoute::Delete && status.is_success() {
             self.java.remember(name, None);
         }
-        self.screen(&connector.config, &mut answer).await?;
+        self.sanitize(&connector.config, &mut answer).await?;
         Ok(response(status, &answer))
     }
 
@@ -221,7 +221,7 @@ impl Both<'_> {
     }
 
     pub(super) async fn validate(&self) -> Result<Option<Response<Bytes>>> {
-        let mut config = bodies::config(self.call.body()?).map_err(Refusal::bad_request)?;
+        let mut config = bodies::config(self.call.body()?).map_err(RestError::bad_request)?;
         let name = config.get("name").cloned().unwrap_or_default();
         let stored = match self.java.known(&name) {
             Some(stored) if self.native_connector(&name).await?.is_none() => Some(stored.config),
@@ -238,7 +238,7 @@ impl Both<'_> {
         refuse_hidden(&config)?;
         self.keep_out_of_log(&config).await?;
         let (status, mut infos) = self.java.send(&Method::PUT, &self.path(), &json!(config)).await?;
-        self.screen_validation(&config, &mut infos).await?;
+        self.sanitize_validation(&config, &mut infos).await?;
         Ok(Some(response(status, &infos)))
     }
 }
@@ -250,7 +250,7 @@ pub(super) fn offsets_body(changes: OffsetChanges) -> Value {
 /// Rejects masked values, which Java would use as the actual password.
 fn refuse_hidden(config: &Properties) -> Result<()> {
     let Some((key, _)) = config.iter().find(|(_, value)| value.contains(HIDDEN)) else { return Ok(()) };
-    Err(Refusal::bad_request(format!(
+    Err(RestError::bad_request(format!(
         "{key} has the text {HIDDEN} in place of its value. Write the value, or a reference to it: a stored secret is kept only while \
          the address and the TLS stay the same."
     )))

@@ -4,7 +4,7 @@
 
 use ottla_service::exposition::{Exposition, Format, Labels};
 
-use super::screen::{correct_state, parts_of};
+use super::sanitize::{correct_state, parts_of};
 use crate::herder::Herder;
 use crate::java::JavaWorkers;
 

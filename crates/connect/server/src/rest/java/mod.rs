@@ -1,31 +1,31 @@
 //! Serves Java connectors through this worker's REST API, together with the native ones.
 //!
-//! `both` holds the request context. `reads` merges lists and statuses, `changes` decides where a
-//! connector runs, `moving` moves one, and `screen` sanitizes every response from Java.
+//! `hybrid` holds the request context. `reads` merges lists and statuses, `changes` decides where a
+//! connector runs, `moving` moves one, and `sanitize` sanitizes every response from Java.
 //!
 //! Invariant: only the leader allocates connector names, after checking both groups.
 
-mod both;
+mod hybrid;
 mod changes;
 mod metrics;
 mod moving;
 mod reads;
-mod screen;
+mod sanitize;
 
 use bytes::Bytes;
 use hyper::{Response, StatusCode};
 
-pub(super) use self::both::Both;
+pub(super) use self::hybrid::HybridRequest;
 pub(super) use self::metrics::metrics;
-use super::error::{Refusal, Result};
+use super::error::{RestError, Result};
 use super::routes::{ConnectorRoute, Route};
 use crate::java::FROM_OTTLA;
 
-impl Both<'_> {
+impl HybridRequest<'_> {
     /// Returns `None` for a request that does not concern Java's workers.
     pub(super) async fn answer(&self, route: Route) -> Result<Option<Response<Bytes>>> {
         if self.call.header(FROM_OTTLA).is_some() {
-            return Err(Refusal::plain(StatusCode::LOOP_DETECTED));
+            return Err(RestError::plain(StatusCode::LOOP_DETECTED));
         }
         match route {
             Route::List => self.list().await.map(Some),

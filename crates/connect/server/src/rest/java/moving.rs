@@ -9,26 +9,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::{Method, Response, StatusCode};
 use ottla_connect_api::{JsonMap, Properties};
-use ottla_connect_core::config::{RUNTIME, lacking_plugins, validate};
+use ottla_connect_core::config::{RUNTIME, missing_plugins, validate};
 use ottla_connect_core::plugins::PluginType;
 use ottla_connect_rest::bodies::{NewConnector, TargetState};
 use ottla_connect_rest::encoded;
 use ottla_connect_worker::OffsetChanges;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::info;
 
-use super::both::{Both, path_of};
+use super::hybrid::{HybridRequest, path_of};
 use super::changes::offsets_body;
 use crate::herder::HerderError;
 use crate::java::exclude_old_tasks;
-use crate::rest::error::{Refusal, Result, ok};
+use crate::rest::error::{RestError, Result, ok};
 
 /// Below the request timeout, so that the response can say what remains to be done.
-const LIMIT: Duration = Duration::from_secs(80);
-const STATE_LIMIT: Duration = Duration::from_secs(20);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(80);
+const STATE_TIMEOUT: Duration = Duration::from_secs(20);
 /// More than Java gives a task to stop, by default.
 const STOP_PAUSE: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);
@@ -42,28 +42,28 @@ enum Side {
 }
 
 /// A connector as it exists in the native or the Java group.
-struct Found {
+struct ExistingConnector {
     config: Properties,
     task_count: u32,
     state: TargetState,
 }
 
 struct Move<'a> {
-    both: &'a Both<'a>,
+    both: &'a HybridRequest<'a>,
     name: &'a str,
     from: Side,
     to: Side,
     config: Properties,
 }
 
-impl Both<'_> {
+impl HybridRequest<'_> {
     pub(super) async fn move_connector(&self) -> Result<Response<Bytes>> {
-        let (name, deadline) = (self.call.path[1].as_str(), Instant::now() + LIMIT);
+        let (name, deadline) = (self.call.path[1].as_str(), Instant::now() + MOVE_TIMEOUT);
         let body: Value = serde_json::from_slice(self.call.body()?).unwrap_or_default();
         let (from, to) = match body["to"].as_str() {
             Some("native") => (Side::Java, Side::Native),
             Some("java") => (Side::Native, Side::Java),
-            _ => return Err(Refusal::bad_request(r#"The body must be {"to":"native"} or {"to":"java"}"#)),
+            _ => return Err(RestError::bad_request(r#"The body must be {"to":"native"} or {"to":"java"}"#)),
         };
         let _turn = self.java.turn(name).await;
         self.herder.require_leader().await?;
@@ -74,16 +74,16 @@ impl Both<'_> {
         let (old, new) = match (moving.find(from).await?, moving.find(to).await?) {
             (Some(old), new) => (old, new),
             (None, Some(new)) => return Ok(answer(false, new.state)),
-            (None, None) => return Err(Refusal::not_found(format!("Connector {name} not found"))),
+            (None, None) => return Err(RestError::not_found(format!("Connector {name} not found"))),
         };
         moving.config = without_runtime(&old.config);
         self.keep_out_of_log(&moving.config).await?;
         moving.check(&old, new.as_ref()).await?;
-        let late = || Refusal::bad_request("Its old tasks have not ended in time, or a sink's group has other members.");
+        let late = || RestError::bad_request("Its old tasks have not ended in time, or a sink's group has other members.");
         match timeout_at(deadline, moving.run(&old, new.as_ref())).await.unwrap_or_else(|_| Err(late())) {
             Ok(state) => Ok(answer(true, state)),
             // Clients silently retry a 409, which would leave the connector stopped.
-            Err(Refusal::Status(_, reason) | Refusal::Forward(reason)) => Err(Refusal::Status(
+            Err(RestError::Status(_, reason) | RestError::Forward(reason)) => Err(RestError::Status(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 format!("The move was interrupted, and {name} may be stopped; move it again, and then resume it. {reason}"),
             )),
@@ -105,10 +105,10 @@ impl Move<'_> {
             if status.is_success() {
                 return Ok(answer);
             }
-            self.both.screen(&self.config, &mut answer).await?;
+            self.both.sanitize(&self.config, &mut answer).await?;
             let message = answer["message"].as_str().unwrap_or_default();
             if status != StatusCode::CONFLICT || message.contains("already exists") {
-                return Err(Refusal::Status(status, format!("Java's worker says: {message}")));
+                return Err(RestError::Status(status, format!("Java's worker says: {message}")));
             }
             sleep(PAUSE).await;
         }
@@ -124,24 +124,24 @@ impl Move<'_> {
         Ok(if status.is_success() { body } else { Value::Null })
     }
 
-    async fn find(&self, side: Side) -> Result<Option<Found>> {
+    async fn find(&self, side: Side) -> Result<Option<ExistingConnector>> {
         let (both, name) = (self.both, self.name);
         if side == Side::Native {
             let state = both.herder.target_state(name).await?;
-            return Ok(both.native_connector(name).await?.map(|it| Found { config: it.config, task_count: it.task_count, state }));
+            return Ok(both.native_connector(name).await?.map(|it| ExistingConnector { config: it.config, task_count: it.task_count, state }));
         }
         let Some(found) = both.java.find(name).await? else { return Ok(None) };
         let state = match found.target_state {
             Some(state) => state,
             None => self.settled_state_in_java().await?,
         };
-        Ok(Some(Found { config: found.config, task_count: found.task_count, state }))
+        Ok(Some(ExistingConnector { config: found.config, task_count: found.task_count, state }))
     }
 
     /// Waits for a stable state: a restarting or unassigned connector hides its target state.
     async fn settled_state_in_java(&self) -> Result<TargetState> {
         let began = Instant::now();
-        while began.elapsed() < STATE_LIMIT {
+        while began.elapsed() < STATE_TIMEOUT {
             match self.status_in_java().await?["connector"]["state"].as_str() {
                 Some("RUNNING" | "FAILED") => return Ok(TargetState::Started),
                 Some("PAUSED") => return Ok(TargetState::Paused),
@@ -150,13 +150,13 @@ impl Move<'_> {
             }
         }
         let reason = "None of Java's workers has it now, so its state is unknown; move it when one has.";
-        Err(Refusal::bad_request(format!("{} stays where it is. {reason}", self.name)))
+        Err(RestError::bad_request(format!("{} stays where it is. {reason}", self.name)))
     }
 
     /// Rejects a move that cannot work, before anything has changed.
-    async fn check(&self, old: &Found, new: Option<&Found>) -> Result<()> {
+    async fn check(&self, old: &ExistingConnector, new: Option<&ExistingConnector>) -> Result<()> {
         let (both, name) = (self.both, self.name);
-        let refuse = |reason: String| Err(Refusal::bad_request(format!("{name} stays where it is. {reason}")));
+        let refuse = |reason: String| Err(RestError::bad_request(format!("{name} stays where it is. {reason}")));
         if new.is_some_and(|new| without_runtime(&new.config) != self.config) {
             return refuse("Both groups have a connector of this name, with different configs; delete one of them.".to_owned());
         }
@@ -166,7 +166,7 @@ impl Move<'_> {
             );
         }
         // A connector that cannot run here has never used this worker's converters.
-        let can_run_here = lacking_plugins(both.plugins, &self.config).is_empty();
+        let can_run_here = missing_plugins(both.plugins, &self.config).is_empty();
         let mut unset = both.java.uncertain_converters();
         unset.retain(|key| can_run_here && !self.config.contains_key(*key));
         if !unset.is_empty() {
@@ -197,18 +197,18 @@ impl Move<'_> {
             return Ok(());
         }
         let mut answer = json!({"message": errors.join(" ")});
-        both.screen(&self.config, &mut answer).await?;
+        both.sanitize(&self.config, &mut answer).await?;
         refuse(answer["message"].as_str().unwrap_or_default().to_owned())
     }
 
     /// A move to Java creates the copy before its offsets, which must not replace the real ones.
-    async fn are_offsets_in_doubt(&self, old: &Found, new: Option<&Found>) -> Result<bool> {
+    async fn are_offsets_in_doubt(&self, old: &ExistingConnector, new: Option<&ExistingConnector>) -> Result<bool> {
         let are_stopped = old.state == TargetState::Stopped && new.is_some_and(|new| new.state == TargetState::Stopped);
         Ok(are_stopped && self.to == Side::Native && !self.changes_from_java().await?.is_empty())
     }
 
     async fn native_errors(&self) -> Vec<String> {
-        let lacking = lacking_plugins(self.both.plugins, &self.config);
+        let lacking = missing_plugins(self.both.plugins, &self.config);
         if !lacking.is_empty() {
             return lacking.into_iter().map(|(_, class)| format!("ottla lacks the class {class}.")).collect();
         }
@@ -243,7 +243,7 @@ impl Move<'_> {
     }
 
     /// Performs the move, and returns the connector's resulting state.
-    async fn run(&self, old: &Found, new: Option<&Found>) -> Result<TargetState> {
+    async fn run(&self, old: &ExistingConnector, new: Option<&ExistingConnector>) -> Result<TargetState> {
         let both = self.both;
         self.stop_old().await?;
         // A resumed copy is ahead of the old connector, and keeps a sink's group non-empty.
@@ -353,7 +353,7 @@ impl Move<'_> {
         let answer = self.tell(Method::GET, "/offsets").await?;
         let entry = |it: &Value| Some((it["partition"].as_object()?.clone(), it["offset"].as_object()?.clone()));
         let offsets = answer["offsets"].as_array().and_then(|all| all.iter().filter(|it| !it["offset"].is_null()).map(entry).collect());
-        offsets.ok_or_else(|| Refusal::bad_request("Java's worker has offsets without a partition, which cannot be copied."))
+        offsets.ok_or_else(|| RestError::bad_request("Java's worker has offsets without a partition, which cannot be copied."))
     }
 }
 

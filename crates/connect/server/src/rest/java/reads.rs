@@ -13,17 +13,17 @@ use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::both::{Both, json_of, response};
+use super::hybrid::{HybridRequest, json_of, response};
 use crate::java::{JavaConnector, Unavailable};
-use crate::rest::error::{Refusal, Result, message_of, ok};
+use crate::rest::error::{RestError, Result, message_of, ok};
 use crate::rest::routes::ConnectorRoute;
 use crate::rest::{entities, plugins};
 
 /// Longer than the leader's own timeout for the Java worker.
-const LEADER_LIMIT: Duration = Duration::from_secs(25);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(25);
 const NO_STATUS: &str = "No Java worker has reported on it";
 
-impl Both<'_> {
+impl HybridRequest<'_> {
     pub(super) async fn list(&self) -> Result<Response<Bytes>> {
         let (mut all, connectors) = (json_of(&self.native().list().await?), self.java.connectors().await?);
         if let Some(native) = all.as_array() {
@@ -42,14 +42,14 @@ impl Both<'_> {
         };
         for (name, connector) in &connectors {
             if let Some(native) = all.get_mut(name) {
-                native.get_mut("status").into_iter().for_each(|status| self.warn_of_twin(name, status));
+                native.get_mut("status").into_iter().for_each(|status| self.warn_of_duplicate(name, status));
                 continue;
             }
             let mut expanded = json!({});
             for &part in &wanted {
                 expanded[part] = match live.as_mut().ok().and_then(|all| all.get_mut(name)?.get_mut(part)).map(Value::take) {
                     Some(answer) if host.is_some() => answer,
-                    Some(mut answer) => self.screen(&connector.config, &mut answer).await.map(|()| answer)?,
+                    Some(mut answer) => self.sanitize(&connector.config, &mut answer).await.map(|()| answer)?,
                     None if part == "info" => self.last_info(name, connector),
                     None => self.unassigned(name, connector, live.as_ref().map_or_else(|reason| reason.0.as_str(), |_| NO_STATUS)),
                 };
@@ -61,11 +61,11 @@ impl Both<'_> {
 
     /// Forwards this request to the leader and returns its response.
     async fn ask_leader(&self, url: &str) -> std::result::Result<Value, Unavailable> {
-        let reason = match timeout(LEADER_LIMIT, self.peers.forward(url, self.call)).await {
+        let reason = match timeout(LEADER_TIMEOUT, self.peers.forward(url, self.call)).await {
             Ok(Ok(answer)) if answer.status().is_success() => return Ok(json_of(&answer)),
             Ok(Ok(answer)) => message_of(&answer),
-            Ok(Err(Refusal::Status(_, message) | Refusal::Forward(message))) => message,
-            Err(_) => format!("no answer within {} seconds", LEADER_LIMIT.as_secs()),
+            Ok(Err(RestError::Status(_, message) | RestError::Forward(message))) => message,
+            Err(_) => format!("no answer within {} seconds", LEADER_TIMEOUT.as_secs()),
         };
         Err(Unavailable(format!("The leader at {url}, which has to run Java's worker, is unavailable: {reason}")))
     }
@@ -79,19 +79,19 @@ impl Both<'_> {
                 return Ok(answer);
             }
             let mut status = json_of(&answer);
-            self.warn_of_twin(name, &mut status);
+            self.warn_of_duplicate(name, &mut status);
             return Ok(ok(&status));
         }
         let found = if known.is_some() { known } else { self.java.find(name).await? };
         let Some(connector) = found else { return self.native().one(route).await };
         let answer = match (self.host(), route) {
             (Some(url), ConnectorRoute::Info | ConnectorRoute::Status) => self.ask_leader(&url).await.map(|it| ok(&it)),
-            (Some(url), _) => return Err(Refusal::Forward(url)),
+            (Some(url), _) => return Err(RestError::Forward(url)),
             (None, _) => self.read_from_java(route, &connector).await?,
         };
         match (answer, route) {
             (Ok(answer), _) => Ok(answer),
-            (Err(reason), _) if self.is_deleted(name).await => Err(Refusal::not_found(format!("Connector {name} not found: {reason}"))),
+            (Err(reason), _) if self.is_deleted(name).await => Err(RestError::not_found(format!("Connector {name} not found: {reason}"))),
             (Err(_), ConnectorRoute::Info) => Ok(ok(&self.last_info(name, &connector))),
             (Err(reason), ConnectorRoute::Status) => Ok(ok(&self.unassigned(name, &connector, &reason.0))),
             (Err(reason), _) => Err(reason.into()),
@@ -114,10 +114,10 @@ impl Both<'_> {
             Err(reason) => return Ok(Err(reason)),
         };
         match (status, route) {
-            (StatusCode::OK, ConnectorRoute::Config) => self.screen_config(&mut body).await,
-            (StatusCode::OK, ConnectorRoute::Tasks) => self.screen_tasks(&of.config, &mut body).await?,
+            (StatusCode::OK, ConnectorRoute::Config) => self.sanitize_config(&mut body).await,
+            (StatusCode::OK, ConnectorRoute::Tasks) => self.sanitize_tasks(&of.config, &mut body).await?,
             (StatusCode::OK, ConnectorRoute::Topics | ConnectorRoute::Offsets) => {}
-            _ => self.screen(&of.config, &mut body).await?,
+            _ => self.sanitize(&of.config, &mut body).await?,
         }
         Ok(Ok(response(status, &body)))
     }
@@ -139,7 +139,7 @@ impl Both<'_> {
     }
 
     /// Warns of a name in both groups, after an interrupted move or direct use of Java's API.
-    fn warn_of_twin(&self, name: &str, status: &mut Value) {
+    fn warn_of_duplicate(&self, name: &str, status: &mut Value) {
         if status["connector"].is_object() && status["connector"]["trace"].is_null() {
             status["connector"]["trace"] = json!(format!("Java's workers have a connector {name} too; 'ottla connect move' leaves one"));
         }

@@ -2,14 +2,14 @@
 
 use ottla_connector_datum::Datum;
 
-use super::{Misfit, exact, nearest_float};
+use super::{FitError, exact, nearest_float};
 use crate::sink::loss::Loss;
 
-const TOO_LONG: Misfit = Misfit::Value("has a number that MySQL's JSON would round; make the column a LONGTEXT");
+const TOO_LONG: FitError = FitError::Value("has a number that MySQL's JSON would round; make the column a LONGTEXT");
 
 /// Rejects a number that no float represents. One that MySQL merely parses imprecisely is reported
 /// as a loss, because ordinary arithmetic results are affected.
-pub(super) fn check(json: &str) -> Result<Option<Loss>, Misfit> {
+pub(super) fn check(json: &str) -> Result<Option<Loss>, FitError> {
     let mut loss = None;
     for text in numbers(json).filter(|text| text.parse::<i64>().is_err() && text.parse::<u64>().is_err()) {
         let float = exact(&Datum::Text(text)).and_then(|number| nearest_float(&number, false)).map_err(|_| TOO_LONG)?;
@@ -70,7 +70,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_panics(text in r#"[-+0-9eE."\\é]{0,24}"#) {
+        fn arbitrary_input_never_panics(text in r#"[-+0-9eE."\\é]{0,24}"#) {
             let _ = check(&text);
         }
     }

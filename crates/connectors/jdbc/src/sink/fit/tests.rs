@@ -5,21 +5,21 @@ use super::*;
 use crate::driver::Unit;
 use crate::time::zone;
 
-fn fit_in(dialect: Dialect, name: &str, value: impl Into<Value>, ty: SqlType) -> Result<Cell, Misfit> {
+fn fit_in(dialect: Dialect, name: &str, value: impl Into<Value>, ty: SqlType) -> Result<Cell, FitError> {
     let schema = Schema::new(Type::Int64).with_name(format!("io.debezium.{name}"));
     Fitter { dialect, zone: &zone("+02:00").unwrap(), encoding: None }.cell(Some(&schema), &value.into(), &ty)
 }
 
-fn fit(value: impl Into<Value>, ty: SqlType) -> Result<Cell, Misfit> {
+fn fit(value: impl Into<Value>, ty: SqlType) -> Result<Cell, FitError> {
     fit_in(Dialect::Postgres, "", value, ty)
 }
 
-fn text(text: &str) -> Result<Cell, Misfit> {
+fn text(text: &str) -> Result<Cell, FitError> {
     Ok(Cell::Text(text.to_owned()))
 }
 
 #[test]
-fn nothing_is_rounded_or_cut() {
+fn nothing_is_rounded_or_truncated() {
     let money = || SqlType::Decimal(Some((10, 2)));
     assert_eq!(fit("1.2300", money()), text("1.23"));
     assert_eq!(fit(0.1, money()), text("0.1"));
@@ -41,7 +41,7 @@ fn nothing_is_rounded_or_cut() {
 }
 
 #[test]
-fn sqlite_does_not_round_a_text_that_it_takes_for_a_number() {
+fn numeric_strings_are_not_rounded_in_sqlite() {
     let long = "12345678901234567.891";
     assert_eq!(fit_in(Dialect::Sqlite, "", long, SqlType::Numeric), Err(TOO_EXACT));
     assert_eq!(fit_in(Dialect::Sqlite, "", "1.5", SqlType::Numeric), Ok(Cell::Float(1.5)));
@@ -65,7 +65,7 @@ fn postgres_gets_a_year_before_christ_with_its_era() {
 }
 
 #[test]
-fn only_instants_move_into_the_zone() {
+fn only_instants_are_converted_to_the_time_zone() {
     let debezium = |name, count: i64, ty| fit_in(Dialect::Postgres, name, count, ty);
     assert_eq!(fit(Value::Timestamp(1500), SqlType::Timestamp(3)), text("1970-01-01 02:00:01.5"));
     assert_eq!(fit("1970-01-01 02:00", SqlType::ZonedTimestamp(6)), text("1970-01-01 00:00:00+00"));
@@ -74,7 +74,7 @@ fn only_instants_move_into_the_zone() {
     assert_eq!(debezium("time.MicroTimestamp", -1, SqlType::Integer(64)), Ok(Cell::Integer(-1)));
     assert_eq!(debezium("time.MicroTime", -90_000_500_000, SqlType::Time(1)), text("-25:00:00.5"));
     assert_eq!(fit("-25:00:00.5", SqlType::Time(1)), text("-25:00:00.5"));
-    assert!(matches!(fit(1_700_000_000, SqlType::Timestamp(3)), Err(Misfit::Type(_))));
+    assert!(matches!(fit(1_700_000_000, SqlType::Timestamp(3)), Err(FitError::Type(_))));
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn years_beyond_9999_reach_postgres() {
 }
 
 #[test]
-fn a_float_with_a_scale_takes_what_it_gives_back() {
+fn scaled_floats_accept_values_that_round_trip() {
     let fit = |value: Value, is_single, scale| fit_in(Dialect::Mysql, "", value, SqlType::ScaledFloat { is_single, scale });
     let stored = Ok(Cell::Float(52.520_008_f32.into()));
     assert_eq!(fit(f64::from(52.520_008_f32).into(), true, 6), stored);
@@ -126,7 +126,7 @@ fn rare_types_are_not_rounded_or_reinterpreted() {
 }
 
 #[test]
-fn a_shape_keeps_its_coordinate_system_between_the_databases() {
+fn geometries_keep_their_srid_across_databases() {
     let shape = |wkb: &str| Value::Map(vec![("wkb".into(), Value::Bytes(hex::decode(wkb).unwrap().into())), ("srid".into(), 4326.into())]);
     let place = "000000000000f03f0000000000000040";
     let (plain, extended) = (format!("0101000000{place}"), format!("0101000020e6100000{place}"));
@@ -141,7 +141,7 @@ fn a_shape_keeps_its_coordinate_system_between_the_databases() {
 
 proptest! {
     #[test]
-    fn no_text_or_count_panics(text in "[-+0-9eE.:TZ _]{0,24}", count: i64) {
+    fn arbitrary_strings_and_integers_never_panic(text in "[-+0-9eE.:TZ _]{0,24}", count: i64) {
         use SqlType::*;
         for ty in [Integer(64), Float32, Decimal(Some((9, -2))), Date, Time(3), Timestamp(0), ZonedTimestamp(6), Other]
             .into_iter()

@@ -23,7 +23,7 @@ pub(in crate::capture) struct Query {
 
 /// The GTID event that precedes each transaction or standalone statement.
 #[derive(Default)]
-pub(in crate::capture) struct Opening {
+pub(in crate::capture) struct GroupStart {
     pub(in crate::capture) gtid: Option<Gtid>,
     /// The commit time on the originating server.
     pub(in crate::capture) micros: Option<i64>,
@@ -40,7 +40,7 @@ pub(in crate::capture) enum Content {
     Rotate(String, u64),
     /// The first event of a file. The server also sends it to a reader who begins later.
     Format,
-    Opening(Opening),
+    Opening(GroupStart),
     Query(Query),
     /// The statement that made the next rows.
     RowsQuery(String),
@@ -84,9 +84,9 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
             let read = event.read_event::<GtidEvent>().map_err(|_| "has a GTID that cannot be read")?;
             let source = read.tag().into_iter().fold(uuid(&read.sid()), |uuid, tag| format!("{uuid}:{tag}"));
             let micros = Some(read.original_commit_timestamp() as i64).filter(|micros| *micros > 0);
-            Content::Opening(Opening { gtid: Some(Gtid::MySql { source, number: read.gno() }), micros, ..Opening::default() })
+            Content::Opening(GroupStart { gtid: Some(Gtid::MySql { source, number: read.gno() }), micros, ..GroupStart::default() })
         }
-        34 => Content::Opening(Opening::default()),
+        34 => Content::Opening(GroupStart::default()),
         38 => Content::XaPrepare(cursor.byte()? != 0),
         162 => Content::Opening(mariadb_opening(cursor, header.server_id())?),
         // Stop, statement context, GTID list and group replication events.
@@ -101,7 +101,7 @@ pub(in crate::capture) fn uuid(bytes: &[u8; 16]) -> String {
     [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
 }
 
-fn mariadb_opening(mut cursor: Cursor<'_>, server: u32) -> Decoded<Opening> {
+fn mariadb_opening(mut cursor: Cursor<'_>, server: u32) -> Decoded<GroupStart> {
     const STANDALONE: u8 = 1;
     const HAS_COMMIT_ID: u8 = 2;
     const PREPARED_XA: u8 = 64;
@@ -109,7 +109,7 @@ fn mariadb_opening(mut cursor: Cursor<'_>, server: u32) -> Decoded<Opening> {
     const START_OR_ROLLBACK_OF_ALTER: u8 = 2 | 8;
     let (sequence, domain, flags) = (cursor.little(8)?, cursor.little(4)? as u32, cursor.byte()?);
     cursor.take(if flags & HAS_COMMIT_ID != 0 { 8 } else { 0 })?;
-    Ok(Opening {
+    Ok(GroupStart {
         gtid: Some(Gtid::MariaDb { domain, server, sequence }),
         micros: None,
         begins: flags & (STANDALONE | COMPLETED_XA) == 0,

@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_the_one_that_a_query_gives() {
+    fn decoded_values_match_query_results() {
         assert_eq!([12_345_678.9, 1e20, 1e23, 1e-7, 1e-4].map(number), ["12345678.9", "100000000000000000000", "1E23", "1E-7", "0.0001"]);
         assert_eq!(opaque(15, Cursor(&[0, 0xff])).unwrap(), r#""base64:type15:AP8=""#);
         assert_eq!(opaque(11, Cursor(&(1_i64 << 24 | 500_000).to_le_bytes())).unwrap(), r#""00:00:01.500000""#);

@@ -8,7 +8,7 @@ mod rows;
 mod table_map;
 
 pub(super) use self::cursor::Decoded;
-pub(super) use self::event::{Content, Opening, Query, content, uuid};
+pub(super) use self::event::{Content, GroupStart, Query, content, uuid};
 pub(super) use self::numbers::{Moment, micros};
 pub(super) use self::rows::{Cell, Images, Operation, checks_foreign_keys, operation, row_bytes};
-pub(super) use self::table_map::{MapColumn, Stored, TableMap, table_name, table_number};
+pub(super) use self::table_map::{MapColumn, StorageType, TableMap, table_name, table_number};

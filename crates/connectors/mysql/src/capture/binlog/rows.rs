@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use super::cursor::{Cursor, DAMAGED, Decoded, has_bit};
 use super::json::Json;
 use super::numbers::{self, Moment, micros};
-use super::table_map::{MapColumn, Stored, TableMap};
+use super::table_map::{MapColumn, StorageType, TableMap};
 
 /// A column value from the binlog, a query or a default.
 #[derive(Debug, PartialEq)]
@@ -97,7 +97,7 @@ impl<'a> Images<'a> {
         let (mut cells, mut json) = (Vec::with_capacity(columns.len()), Vec::new());
         for (place, column) in columns.iter().enumerate() {
             let is_null = has_bit(nulls, place);
-            let Stored::Json(width) = column.stored else {
+            let StorageType::Json(width) = column.stored else {
                 cells.push(if is_null { Cell::Null } else { cell(&mut self.cursor, column)? });
                 continue;
             };
@@ -119,32 +119,32 @@ impl<'a> Images<'a> {
 
 fn cell<'a>(cursor: &mut Cursor<'a>, column: &MapColumn) -> Decoded<Cell<'a>> {
     Ok(match column.stored {
-        Stored::Integer(length) => Cell::Integer(cursor.signed(length.into())?),
-        Stored::Float => Cell::Float(f32::from_bits(cursor.little(4)? as u32)),
-        Stored::Double => Cell::Double(f64::from_bits(cursor.little(8)?)),
-        Stored::Decimal(precision, scale) => Cell::Text(numbers::decimal(cursor, precision.into(), scale.into())?),
-        Stored::Bit(bits) => Cell::Integer(cursor.big(usize::from(bits).div_ceil(8))? as i64),
-        Stored::Enum(length) | Stored::Set(length) => Cell::Integer(cursor.little(length.into())? as i64),
-        Stored::Year => Cell::Integer(cursor.byte().map(|year| if year == 0 { 0 } else { 1900 + i64::from(year) })?),
-        Stored::Date => {
+        StorageType::Integer(length) => Cell::Integer(cursor.signed(length.into())?),
+        StorageType::Float => Cell::Float(f32::from_bits(cursor.little(4)? as u32)),
+        StorageType::Double => Cell::Double(f64::from_bits(cursor.little(8)?)),
+        StorageType::Decimal(precision, scale) => Cell::Text(numbers::decimal(cursor, precision.into(), scale.into())?),
+        StorageType::Bit(bits) => Cell::Integer(cursor.big(usize::from(bits).div_ceil(8))? as i64),
+        StorageType::Enum(length) | StorageType::Set(length) => Cell::Integer(cursor.little(length.into())? as i64),
+        StorageType::Year => Cell::Integer(cursor.byte().map(|year| if year == 0 { 0 } else { 1900 + i64::from(year) })?),
+        StorageType::Date => {
             let date = cursor.little(3)?;
             Cell::Moment(Moment { year: (date >> 9) as u16, month: (date >> 5 & 15) as u8, day: (date & 31) as u8, micros: 0 })
         }
-        Stored::Time(Some(digits)) => Cell::Micros(numbers::time(packed(cursor, 3, digits)?)),
-        Stored::DateTime(Some(digits)) => Cell::Moment(numbers::moment(packed(cursor, 5, digits)?)),
-        Stored::Timestamp(Some(digits)) => {
+        StorageType::Time(Some(digits)) => Cell::Micros(numbers::time(packed(cursor, 3, digits)?)),
+        StorageType::DateTime(Some(digits)) => Cell::Moment(numbers::moment(packed(cursor, 5, digits)?)),
+        StorageType::Timestamp(Some(digits)) => {
             let (seconds, length) = (cursor.big(4)? as i64, digits.div_ceil(2));
             Cell::Micros(seconds * 1_000_000 + cursor.big(length.into())? as i64 * 100_i64.pow(3 - u32::from(length)))
         }
-        Stored::Time(None) => Cell::Micros(decimal_time(cursor.signed(3)?)),
-        Stored::DateTime(None) => {
+        StorageType::Time(None) => Cell::Micros(decimal_time(cursor.signed(3)?)),
+        StorageType::DateTime(None) => {
             let digits = cursor.signed(8)?;
             let (date, micros) = (digits / 1_000_000, decimal_time(digits % 1_000_000));
             Cell::Moment(Moment { year: (date / 10_000) as u16, month: (date / 100 % 100) as u8, day: (date % 100) as u8, micros })
         }
-        Stored::Timestamp(None) => Cell::Micros(cursor.little(4)? as i64 * 1_000_000),
-        Stored::Char(most) | Stored::VarChar(most) => bytes(cursor.counted(if most > 255 { 2 } else { 1 })?, column)?,
-        Stored::Blob(width) | Stored::Json(width) | Stored::Geometry(width) | Stored::Vector(width) => {
+        StorageType::Timestamp(None) => Cell::Micros(cursor.little(4)? as i64 * 1_000_000),
+        StorageType::Char(most) | StorageType::VarChar(most) => bytes(cursor.counted(if most > 255 { 2 } else { 1 })?, column)?,
+        StorageType::Blob(width) | StorageType::Json(width) | StorageType::Geometry(width) | StorageType::Vector(width) => {
             bytes(cursor.counted(width.into())?, column)?
         }
     })
@@ -190,7 +190,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_row_panics(
+        fn arbitrary_rows_never_panic(
             code in prop::sample::select(vec![1, 7, 8, 10, 11, 12, 15, 16, 17, 18, 19, 140, 245, 246, 252, 254]),
             details in prop::array::uniform2(0u8..9),
             bytes in prop::collection::vec(prop_oneof![0u8..16, any::<u8>()], 0..60),

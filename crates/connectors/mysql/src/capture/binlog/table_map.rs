@@ -4,7 +4,7 @@ use super::cursor::{Cursor, DAMAGED, Decoded, has_bit};
 
 /// How a column's values are stored in a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::capture) enum Stored {
+pub(in crate::capture) enum StorageType {
     /// The width in bytes.
     Integer(u8),
     Float,
@@ -34,7 +34,7 @@ pub(in crate::capture) enum Stored {
 
 #[derive(Clone, Debug)]
 pub(in crate::capture) struct MapColumn {
-    pub(in crate::capture) stored: Stored,
+    pub(in crate::capture) stored: StorageType,
     /// MariaDB's attribute COMPRESSED.
     pub(super) is_compressed: bool,
     pub(in crate::capture) is_optional: bool,
@@ -100,11 +100,11 @@ impl TableMap {
     fn add_metadata(&mut self, field: u8, mut values: Cursor<'_>, is_mariadb: bool) -> Decoded<()> {
         let is_listed = |column: &&mut MapColumn| match column.stored {
             _ if field == 4 => true,
-            Stored::Integer(_) | Stored::Float | Stored::Double | Stored::Decimal(..) | Stored::Year => field == 1,
-            Stored::Char(_) | Stored::VarChar(_) | Stored::Blob(_) | Stored::Vector(_) => matches!(field, 2 | 3),
-            Stored::Geometry(_) => field == 7 || is_mariadb && matches!(field, 2 | 3),
-            Stored::Set(_) => matches!(field, 5 | 10 | 11),
-            Stored::Enum(_) => matches!(field, 6 | 10 | 11),
+            StorageType::Integer(_) | StorageType::Float | StorageType::Double | StorageType::Decimal(..) | StorageType::Year => field == 1,
+            StorageType::Char(_) | StorageType::VarChar(_) | StorageType::Blob(_) | StorageType::Vector(_) => matches!(field, 2 | 3),
+            StorageType::Geometry(_) => field == 7 || is_mariadb && matches!(field, 2 | 3),
+            StorageType::Set(_) => matches!(field, 5 | 10 | 11),
+            StorageType::Enum(_) => matches!(field, 6 | 10 | 11),
             _ => false,
         };
         let mut listed: Vec<_> = self.columns.iter_mut().filter(is_listed).collect();
@@ -146,36 +146,36 @@ impl TableMap {
     }
 }
 
-fn stored(code: u8, details: &mut Cursor<'_>) -> Decoded<Stored> {
+fn stored(code: u8, details: &mut Cursor<'_>) -> Decoded<StorageType> {
     let mut up_to = |limit: u8| details.byte().and_then(|byte| if byte <= limit { Ok(byte) } else { Err(DAMAGED) });
     Ok(match code {
-        1 => Stored::Integer(1),
-        2 => Stored::Integer(2),
-        9 => Stored::Integer(3),
-        3 => Stored::Integer(4),
-        8 => Stored::Integer(8),
-        4 => up_to(4).map(|_| Stored::Float)?,
-        5 => up_to(8).map(|_| Stored::Double)?,
-        246 => Stored::Decimal(up_to(81)?, up_to(81)?),
-        16 => Stored::Bit(u16::from(up_to(7)?) + 8 * u16::from(up_to(8)?)),
-        13 => Stored::Year,
-        10 | 14 => Stored::Date,
-        11 => Stored::Time(None),
-        12 => Stored::DateTime(None),
-        7 => Stored::Timestamp(None),
-        19 => Stored::Time(Some(up_to(6)?)),
-        18 => Stored::DateTime(Some(up_to(6)?)),
-        17 => Stored::Timestamp(Some(up_to(6)?)),
-        15 | 141 => Stored::VarChar(details.little(2)? as u16),
-        252 | 140 => Stored::Blob(up_to(4)?),
-        245 => Stored::Json(up_to(4)?),
-        255 => Stored::Geometry(up_to(4)?),
-        242 => Stored::Vector(up_to(4)?),
+        1 => StorageType::Integer(1),
+        2 => StorageType::Integer(2),
+        9 => StorageType::Integer(3),
+        3 => StorageType::Integer(4),
+        8 => StorageType::Integer(8),
+        4 => up_to(4).map(|_| StorageType::Float)?,
+        5 => up_to(8).map(|_| StorageType::Double)?,
+        246 => StorageType::Decimal(up_to(81)?, up_to(81)?),
+        16 => StorageType::Bit(u16::from(up_to(7)?) + 8 * u16::from(up_to(8)?)),
+        13 => StorageType::Year,
+        10 | 14 => StorageType::Date,
+        11 => StorageType::Time(None),
+        12 => StorageType::DateTime(None),
+        7 => StorageType::Timestamp(None),
+        19 => StorageType::Time(Some(up_to(6)?)),
+        18 => StorageType::DateTime(Some(up_to(6)?)),
+        17 => StorageType::Timestamp(Some(up_to(6)?)),
+        15 | 141 => StorageType::VarChar(details.little(2)? as u16),
+        252 | 140 => StorageType::Blob(up_to(4)?),
+        245 => StorageType::Json(up_to(4)?),
+        255 => StorageType::Geometry(up_to(4)?),
+        242 => StorageType::Vector(up_to(4)?),
         // The first byte is the real type, and two of its bits extend the length.
         254 => match (details.byte()?, details.byte()?) {
-            (247, length) => Stored::Enum(length),
-            (248, length) => Stored::Set(length),
-            (real, length) => Stored::Char(u16::from(length) | u16::from(!real & 0x30) << 4),
+            (247, length) => StorageType::Enum(length),
+            (248, length) => StorageType::Set(length),
+            (real, length) => StorageType::Char(u16::from(length) | u16::from(!real & 0x30) << 4),
         },
         _ => return Err("has a column of a type that is not supported"),
     })

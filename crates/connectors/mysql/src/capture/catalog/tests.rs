@@ -12,8 +12,8 @@ use crate::capture::definition::Literal;
 fn catalog(statements: &str) -> Catalog {
     let mut catalog = Catalog::default();
     for text in ["CREATE DATABASE d"].into_iter().chain(statements.split(';').map(str::trim)) {
-        let outcome = [('?', Outcome::Doubtful), ('!', Outcome::Made)].into_iter().find(|(mark, _)| text.starts_with(*mark));
-        let sql = Sql { outcome: outcome.map_or(Outcome::Untold, |it| it.1), ..Sql::new("d", text.trim_start_matches(['?', '!'])) };
+        let outcome = [('?', CreateOutcome::Uncertain), ('!', CreateOutcome::Made)].into_iter().find(|(mark, _)| text.starts_with(*mark));
+        let sql = Sql { outcome: outcome.map_or(CreateOutcome::Untold, |it| it.1), ..Sql::new("d", text.trim_start_matches(['?', '!'])) };
         if let Ok(statement) = parse(&sql, false, true) {
             catalog.apply(&statement, Some("latin1"));
         }
@@ -21,7 +21,7 @@ fn catalog(statements: &str) -> Catalog {
     catalog
 }
 
-fn after(statements: &str) -> Known {
+fn after(statements: &str) -> MaybeDefinition {
     catalog(statements).table(&TableId::new("d", "t"))
 }
 
@@ -93,14 +93,14 @@ fn an_index_without_a_name_gets_the_one_that_the_server_gives_it() {
 }
 
 #[test]
-fn a_table_follows_its_name() {
+fn renamed_tables_keep_their_definition() {
     let copied = "CREATE TABLE t (a INT); CREATE TABLE n LIKE t; ALTER TABLE n ADD b SERIAL; RENAME TABLE t TO o, d.n TO t";
     assert_eq!(names(&format!("{copied}; CREATE TABLE IF NOT EXISTS t (x INT)")), "a b / b");
     assert_eq!(names(&format!("{copied}; DROP INDEX b ON t; DROP TEMPORARY TABLE t")), "a b / ");
 }
 
 #[test]
-fn what_does_not_fit_makes_a_table_unknown() {
+fn inconsistent_ddl_makes_a_table_unknown() {
     for statement in ["ALTER TABLE t DROP b", "ALTER TABLE t ADD a INT", "ALTER TABLE t ADD b NUMBER", "RENAME TABLE t TO o, x TO t"] {
         assert!(after(&format!("CREATE TABLE t (a INT); {statement}")).is_err(), "{statement}");
     }
@@ -153,7 +153,7 @@ fn a_conditional_create_gives_no_character_set_to_a_database_that_was_there() {
 }
 
 #[test]
-fn a_foreign_key_follows_names() {
+fn foreign_keys_track_renames() {
     let made = "CREATE TABLE p (id INT KEY); CREATE TABLE c (a INT REFERENCES p (id) ON DELETE CASCADE, b INT, FOREIGN KEY (b) REFERENCES e.q (x))";
     for (statements, expected) in [
         ("RENAME TABLE c TO t", "t_ibfk_1 a d.p.id, t_ibfk_2 b e.q.x"),
@@ -175,7 +175,7 @@ fn a_foreign_key_follows_names() {
 }
 
 #[test]
-fn only_the_servers_own_statement_may_have_unknown_words() {
+fn unknown_words_are_skipped_only_in_show_create_output() {
     let known = |is_shown| {
         let (mut catalog, sql) = (catalog(""), Sql { is_shown, ..Sql::new("d", "CREATE TABLE t (a INT NOVEL NOT NULL) NEWER") });
         catalog.apply(&parse(&sql, false, true).unwrap(), None);
@@ -261,14 +261,14 @@ fn spelled(clause: &str, forms: &[&str]) -> String {
 
 proptest! {
     #[test]
-    fn no_statement_panics(
+    fn arbitrary_statements_never_panic(
         text in "(ALTER TABLE t |CREATE TABLE t \\()((ADD|DROP|CHANGE|MODIFY|RENAME|UNIQUE|KEY|AFTER|DEFAULT|ENUM|INT|FOREIGN KEY|REFERENCES|CASE|PARTITION|TO TABLE|a|b|t\\.|_é|0xé|[-(),.'`@{=\\\\]|/\\*!?|\\*/) ?){0,14}"
     ) {
         let _ = after(&format!("CREATE TABLE t (a INT KEY, b TEXT);{text}"));
     }
 
     #[test]
-    fn every_form_of_a_name_means_the_same(
+    fn all_identifier_spellings_parse_alike(
         table in select(vec!["t", "`t`", ".t", "d.t", "`d` . `t`", "d/* */.t"]),
         clause in select(CLAUSES),
         forms in vec(select(vec!["`%`", ".%", "t.%", "d.t.%", "`t`.`%`", "`d` . t . %", "t./* */%"]), 1..3),
@@ -287,13 +287,13 @@ proptest! {
     }
 
     #[test]
-    fn an_unknown_rest_makes_the_table_unknown(clause in select(CLAUSES), rest in select(vec!["NOVEL", "'text'", "(a)", ", NOVEL b", "+", ")"])) {
+    fn unknown_trailing_tokens_make_the_table_unknown(clause in select(CLAUSES), rest in select(vec!["NOVEL", "'text'", "(a)", ", NOVEL b", "+", ")"])) {
         let statements = format!("{TABLE}; ALTER TABLE t {} {rest}", spelled(clause, &["%"]));
         prop_assert!(after(&statements).is_err());
     }
 
     #[test]
-    fn what_does_not_matter_changes_nothing(
+    fn irrelevant_clauses_leave_the_definition_unchanged(
         attributes in vec(select(ATTRIBUTES), 0..3),
         expression in select(EXPRESSIONS),
         option in select(OPTIONS),
@@ -306,7 +306,7 @@ proptest! {
 }
 
 #[test]
-fn a_conversion_includes_json_and_leaves_out_bytes() {
+fn charset_conversion_affects_json_but_not_binary_columns() {
     let table = after("CREATE TABLE t (j JSON); ALTER TABLE t ADD b TEXT CHARSET binary, CONVERT TO CHARSET koi8r").unwrap();
     assert_eq!((table.columns[0].charset.as_deref(), table.columns[1].kind), (Some("koi8r"), Kind::Blob));
 }
@@ -322,7 +322,7 @@ fn a_hexadecimal_label_is_in_the_character_set_of_its_column() {
 }
 
 #[test]
-fn only_mariadb_runs_its_own_comments() {
+fn mariadb_executable_comments_apply_only_on_mariadb() {
     let tables = |is_mariadb| parse(&Sql::new("d", "DROP TABLE a /*M! , b */"), false, is_mariadb).unwrap().tables().len();
     assert_eq!((tables(true), tables(false)), (2, 1));
 }

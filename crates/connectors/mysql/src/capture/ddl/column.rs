@@ -42,7 +42,7 @@ const TYPES: &[(Kind, &str)] = &[
 ];
 
 /// A parsed column, with the index and foreign key that it declares inline.
-pub(super) struct Declared {
+pub(super) struct ColumnDecl {
     pub(super) column: ColumnDefinition,
     /// The name of its unique index, which is empty if the server chooses it.
     pub(super) index: Option<&'static str>,
@@ -51,9 +51,9 @@ pub(super) struct Declared {
 }
 
 /// Reads up to the end of the item, or to what may follow a column in ALTER TABLE.
-pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<Declared> {
+pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<ColumnDecl> {
     let column = typed(tokens.last_name()?, tokens)?;
-    let mut declared = Declared { column, index: None, foreign_key: None, is_versioned: false };
+    let mut declared = ColumnDecl { column, index: None, foreign_key: None, is_versioned: false };
     let mut is_serial = declared.column.type_name == "SERIAL";
     if is_serial {
         (declared.column.type_name, declared.column.is_unsigned) = ("BIGINT UNSIGNED".to_owned(), true);
@@ -73,7 +73,7 @@ pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<Declared> {
     Ok(declared)
 }
 
-impl Declared {
+impl ColumnDecl {
     /// Parses the next column attribute, if it affects events.
     fn attribute(&mut self, tokens: &mut Tokens<'_>) -> Parsed<bool> {
         let column = &mut self.column;

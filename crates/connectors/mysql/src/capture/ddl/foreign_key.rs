@@ -3,7 +3,7 @@
 use ottla_connector_capture::TableId;
 
 use super::tokens::{Parsed, Tokens};
-use crate::capture::definition::{ForeignKey, Reaction};
+use crate::capture::definition::{ForeignKey, FkAction};
 
 /// Reads what follows FOREIGN KEY. `name` is that of its CONSTRAINT, or empty.
 pub(super) fn foreign_key(tokens: &mut Tokens<'_>, mut name: String) -> Parsed<ForeignKey> {
@@ -30,8 +30,8 @@ pub(super) fn reference(tokens: &mut Tokens<'_>, name: String, own_columns: Vec<
         columns: own_columns,
         parent: TableId::new(database.unwrap_or_default(), table),
         parent_columns: if tokens.is_sign('(') { columns(tokens)? } else { Vec::new() },
-        on_delete: Reaction::Nothing,
-        on_update: Reaction::Nothing,
+        on_delete: FkAction::Nothing,
+        on_update: FkAction::Nothing,
         may_be_ignored: false,
     };
     loop {
@@ -58,14 +58,14 @@ fn columns(tokens: &mut Tokens<'_>) -> Parsed<Vec<String>> {
 }
 
 /// InnoDB treats SET DEFAULT as RESTRICT.
-fn reaction(tokens: &mut Tokens<'_>) -> Reaction {
+fn reaction(tokens: &mut Tokens<'_>) -> FkAction {
     if tokens.eat("CASCADE") {
-        return Reaction::Cascade;
+        return FkAction::Cascade;
     }
     if tokens.eat("SET NULL") {
-        return Reaction::SetNull;
+        return FkAction::SetNull;
     }
     tokens.eat_any("SET NO");
     tokens.skip();
-    Reaction::Nothing
+    FkAction::Nothing
 }

@@ -30,24 +30,24 @@ pub(super) struct Sql {
     pub(super) may_copy_temporary: bool,
     /// The session's `time_zone`, if the statement has used one other than UTC.
     pub(super) time_zone: Option<String>,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: CreateOutcome,
     /// Whether it is the server's answer to SHOW CREATE TABLE.
     pub(super) is_shown: bool,
 }
 
 /// The effect of a CREATE … IF NOT EXISTS, which may be logged even as a no-op.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum CreateOutcome {
     /// Not recorded, as in histories written by Debezium or older releases.
     #[default]
     Untold,
     Made,
-    Doubtful,
+    Uncertain,
 }
 
 /// What ALTER TABLE does to a second table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trade {
+pub(super) enum PartitionMove {
     /// The table swaps its rows with a partition.
     Exchanged,
     /// The table is created from a partition.
@@ -75,7 +75,7 @@ pub(super) enum Statement {
     CreateDatabase {
         name: String,
         charset: Option<String>,
-        condition: Option<Outcome>,
+        condition: Option<CreateOutcome>,
         replaces: bool,
     },
     AlterDatabase {
@@ -86,13 +86,13 @@ pub(super) enum Statement {
     CreateTable {
         table: TableId,
         body: Body,
-        condition: Option<Outcome>,
+        condition: Option<CreateOutcome>,
     },
     AlterTable {
         table: TableId,
         changes: Parsed<Box<Changes>>,
         new_name: Option<TableId>,
-        partner: Option<(Trade, TableId)>,
+        partner: Option<(PartitionMove, TableId)>,
         /// Whether it has IF EXISTS.
         is_conditional: bool,
     },
@@ -125,8 +125,8 @@ impl Statement {
     }
 
     /// Returns whether this is a CREATE … IF NOT EXISTS that may have been a no-op.
-    pub(super) fn is_doubtful(&self) -> bool {
-        matches!(self, Statement::CreateTable { condition, .. } | Statement::CreateDatabase { condition, .. } if *condition == Some(Outcome::Doubtful))
+    pub(super) fn may_be_noop(&self) -> bool {
+        matches!(self, Statement::CreateTable { condition, .. } | Statement::CreateDatabase { condition, .. } if *condition == Some(CreateOutcome::Uncertain))
     }
 
     /// Returns the database whose definition it changes.
@@ -185,7 +185,7 @@ impl Parser<'_> {
         Ok(self.id(name))
     }
 
-    fn condition(&mut self) -> Option<Outcome> {
+    fn condition(&mut self) -> Option<CreateOutcome> {
         self.tokens.eat("IF NOT EXISTS").then_some(self.sql.outcome)
     }
 
@@ -337,7 +337,7 @@ impl Parser<'_> {
         });
         // The other tables must be known even if a clause before them is not understood.
         let (mut new_name, mut partner) = (None, None);
-        let trades = [("WITH TABLE", Trade::Exchanged), ("TO TABLE", Trade::Made), ("CONVERT TABLE", Trade::Absorbed)];
+        let trades = [("WITH TABLE", PartitionMove::Exchanged), ("TO TABLE", PartitionMove::Made), ("CONVERT TABLE", PartitionMove::Absorbed)];
         while self.tokens.peek().is_some() {
             if self.tokens.eat_sign('.') {
                 self.tokens.skip();

@@ -1,6 +1,6 @@
 //! Reads what follows the table's name in CREATE TABLE, ALTER TABLE and CREATE INDEX.
 
-use super::column::{Declared, column};
+use super::column::{ColumnDecl, column};
 use super::foreign_key::foreign_key;
 use super::literal::literal;
 use super::tokens::{Parsed, Tokens};
@@ -118,7 +118,7 @@ impl Changes {
     }
 
     fn column(&mut self, tokens: &mut Tokens<'_>, old: Option<String>, is_conditional: bool) -> Parsed<()> {
-        let Declared { column, index, foreign_key, is_versioned } = column(tokens)?;
+        let ColumnDecl { column, index, foreign_key, is_versioned } = column(tokens)?;
         self.indexes.extend(index.map(|name| Index { name: name.to_owned(), columns: vec![column.name.clone()], is_unique: true }));
         self.foreign_keys.extend(foreign_key);
         if is_versioned {

@@ -15,15 +15,15 @@ use ottla_connect_api::{ConnectError, Result};
 
 use crate::capture::gtid::GtidSet;
 use crate::capture::offset::file_number;
-use crate::capture::server::{Facts, Server};
+use crate::capture::server::{ServerInfo, Server};
 
 /// After this time the reader fails with the reason, and begins again.
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a moment without pending commits before using locks.
-const QUIET_LIMIT: Duration = Duration::from_millis(100);
+const QUIET_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Proof {
+pub(super) enum Visibility {
     /// Each query from now on sees all that the stream had sent.
     Visible,
     /// Only a locking query is guaranteed to see all streamed changes.
@@ -31,31 +31,31 @@ pub(super) enum Proof {
 }
 
 /// `sent` are the GTIDs that the stream has sent.
-pub(super) async fn wait(server: &mut Server, facts: &Facts, sent: Option<GtidSet>) -> Result<Proof> {
+pub(super) async fn wait(server: &mut Server, facts: &ServerInfo, sent: Option<GtidSet>) -> Result<Visibility> {
     let (began, sent) = (Instant::now(), sent.filter(|_| facts.has_gtids));
     let end = if facts.is_mariadb { Some(server.end(facts).await?.place()) } else { None };
     // Before MySQL 8 there is no NOWAIT, so a locking query could deadlock.
     let may_lock = end.is_none() && sent.is_none() && server.connection().server_version() >= (8, 0, 1);
     loop {
         let is_visible = match (end, &sent) {
-            (Some(end), _) => committed_place(server).await? >= end,
+            (Some(end), _) => committed_position(server).await? >= end,
             (None, Some(sent)) => executed(server).await?.is_some_and(|executed| sent.is_within(&executed)),
             (None, None) => matches!(facts.variable("gtid_mode"), "OFF" | "") && is_quiet(server).await?,
         };
         if is_visible {
-            return Ok(Proof::Visible);
+            return Ok(Visibility::Visible);
         }
-        if may_lock && began.elapsed() >= QUIET_LIMIT {
-            return Ok(Proof::NeedsLocks);
+        if may_lock && began.elapsed() >= QUIET_TIMEOUT {
+            return Ok(Visibility::NeedsLocks);
         }
-        if began.elapsed() >= LIMIT {
+        if began.elapsed() >= TIMEOUT {
             return Err(ConnectError::retriable("queries do not see all commits in the binlog yet: check the semi-synchronous replicas"));
         }
         tokio::time::sleep((began.elapsed() / 8).min(Duration::from_millis(100))).await;
     }
 }
 
-async fn committed_place(server: &mut Server) -> Result<(u64, u64)> {
+async fn committed_position(server: &mut Server) -> Result<(u64, u64)> {
     let status = server.pairs("SHOW STATUS LIKE 'binlog_snapshot_%'").await?;
     let value = |suffix: &str| status.iter().find(|(name, _)| name.ends_with(suffix)).map_or("", |(_, value)| value.as_str());
     Ok((file_number(value("file")), value("position").parse().unwrap_or(0)))

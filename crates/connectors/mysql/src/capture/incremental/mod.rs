@@ -22,18 +22,18 @@ use super::gtid::GtidSet;
 use super::layout::Layout;
 use super::offset::Offset;
 use super::output::{Output, Provenance};
-use super::server::Facts;
+use super::server::ServerInfo;
 use super::snapshot::as_in_binlog;
 use super::transactions::{Action, Step};
 
 pub(super) struct Incremental {
     chunks: Chunks<Queries>,
     settings: Arc<Settings>,
-    facts: Arc<Facts>,
+    facts: Arc<ServerInfo>,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Progress<'a> {
+pub(super) struct StreamPosition<'a> {
     pub(super) offset: &'a Offset,
     /// See [`Dump::place`].
     pub(super) place: Option<(u64, u64)>,
@@ -41,7 +41,7 @@ pub(super) struct Progress<'a> {
     pub(super) is_seeking: bool,
 }
 
-impl Progress<'_> {
+impl StreamPosition<'_> {
     /// The server reports no position while it skips transactions that the reader already has.
     fn has_passed(&self, mark: &Offset) -> bool {
         let has_gtids = || mark.gtids.as_ref().zip(self.offset.gtids.as_ref()).is_some_and(|(all, read)| all.is_within(read));
@@ -50,7 +50,7 @@ impl Progress<'_> {
 }
 
 impl Incremental {
-    pub(super) fn new(settings: &Arc<Settings>, facts: &Arc<Facts>, output: &Output) -> Incremental {
+    pub(super) fn new(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, output: &Output) -> Incremental {
         Incremental { chunks: Chunks::new(output.snapshots.clone()), settings: settings.clone(), facts: facts.clone() }
     }
 
@@ -71,7 +71,7 @@ impl Incremental {
     }
 
     /// Hands over a chunk, if one is ready and the stream is between two transactions.
-    pub(super) async fn step(&mut self, progress: Progress<'_>, catalog: &Catalog, output: &mut Output) -> Result<()> {
+    pub(super) async fn step(&mut self, progress: StreamPosition<'_>, catalog: &Catalog, output: &mut Output) -> Result<()> {
         if progress.place.is_none() || !self.chunks.is_due(Instant::now(), |mark| progress.has_passed(mark)) {
             return Ok(());
         }
@@ -79,14 +79,14 @@ impl Incremental {
         let mut stream = Stream { settings: &self.settings, facts: &self.facts, progress, catalog, output };
         self.chunks.step(&mut stream, Instant::now(), &mut records);
         output.records = records;
-        if output.snapshots.has_news() { output.send(Some(progress.offset)).await } else { Ok(()) }
+        if output.snapshots.is_dirty() { output.send(Some(progress.offset)).await } else { Ok(()) }
     }
 }
 
 struct Stream<'a> {
     settings: &'a Arc<Settings>,
-    facts: &'a Arc<Facts>,
-    progress: Progress<'a>,
+    facts: &'a Arc<ServerInfo>,
+    progress: StreamPosition<'a>,
     catalog: &'a Catalog,
     output: &'a mut Output,
 }

@@ -6,15 +6,15 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Row, Value as Raw};
 use ottla_connect_api::{ConnectError, Result, async_trait};
 use ottla_connector_capture::TableId;
-use ottla_connector_capture::incremental::{Definition, Key, Piece, Readable, Reader, Scan, SortColumn};
+use ottla_connector_capture::incremental::{Definition, Key, ChunkRows, CapturedTable, Reader, Scan, SortColumn};
 
-use super::commits::{self, Proof};
+use super::commits::{self, Visibility};
 use crate::capture::config::Settings;
 use crate::capture::definition::{ColumnDefinition, Kind, TableDefinition, same_name};
 use crate::capture::gtid::GtidSet;
 use crate::capture::offset::Offset;
 use crate::capture::schemas::defined;
-use crate::capture::server::{Facts, Server, quoted};
+use crate::capture::server::{ServerInfo, Server, quoted};
 use crate::connection::{quote, within};
 
 /// The suffix of the server's error for a NOWAIT query that hit a lock.
@@ -22,17 +22,17 @@ const LOCKED: &str = "(error 3572)";
 
 pub(super) struct Queries {
     settings: Arc<Settings>,
-    facts: Arc<Facts>,
+    facts: Arc<ServerInfo>,
     server: Option<Server>,
     /// The open table's quoted name, and its definition.
     from: String,
     table: Arc<TableDefinition>,
-    proof: Proof,
+    proof: Visibility,
 }
 
 /// How a column value is encoded in a [`Key`], so that it compares in SQL as ORDER BY does.
 #[derive(Clone, Copy)]
-enum Form {
+enum KeyEncoding {
     Number,
     /// An ENUM or a SET is sorted by its number, and compared with a string by its label.
     Ordinal,
@@ -42,16 +42,16 @@ enum Form {
     Bytes,
 }
 
-impl Form {
-    fn of(column: &ColumnDefinition) -> Result<Form> {
+impl KeyEncoding {
+    fn of(column: &ColumnDefinition) -> Result<KeyEncoding> {
         Ok(match column.kind {
             Kind::TinyInt | Kind::SmallInt | Kind::MediumInt | Kind::Int | Kind::BigInt | Kind::Boolean | Kind::Decimal | Kind::Year => {
-                Form::Number
+                KeyEncoding::Number
             }
-            Kind::Enum | Kind::Set | Kind::Bit => Form::Ordinal,
-            Kind::Float | Kind::Real | Kind::Double => Form::Double,
-            Kind::Date | Kind::Time | Kind::DateTime | Kind::Timestamp | Kind::Uuid | Kind::Inet4 | Kind::Inet6 => Form::Text,
-            Kind::Char | Kind::VarChar | Kind::Text | Kind::Binary | Kind::VarBinary | Kind::Blob => Form::Bytes,
+            Kind::Enum | Kind::Set | Kind::Bit => KeyEncoding::Ordinal,
+            Kind::Float | Kind::Real | Kind::Double => KeyEncoding::Double,
+            Kind::Date | Kind::Time | Kind::DateTime | Kind::Timestamp | Kind::Uuid | Kind::Inet4 | Kind::Inet6 => KeyEncoding::Text,
+            Kind::Char | Kind::VarChar | Kind::Text | Kind::Binary | Kind::VarBinary | Kind::Blob => KeyEncoding::Bytes,
             Kind::Json | Kind::Point | Kind::Geometry | Kind::Vector => {
                 let problem = format!("its column {} is a {}, which has no order", column.name, column.type_name);
                 return Err(ConnectError::failed(format!("{problem}: read it by a primary key, or by another surrogate-key")));
@@ -63,12 +63,12 @@ impl Form {
 /// Returns the expression that selects a column's part of a key.
 fn key_expression(column: &ColumnDefinition) -> Result<String> {
     let name = quote(&column.name);
-    Ok(match Form::of(column)? {
-        Form::Number => format!("CAST({name} + 0 AS CHAR)"),
-        Form::Ordinal => format!("CAST(CAST({name} AS UNSIGNED) AS CHAR)"),
-        Form::Double => format!("{name} + 0e0"),
-        Form::Text => format!("CAST({name} AS CHAR)"),
-        Form::Bytes => format!("HEX({name})"),
+    Ok(match KeyEncoding::of(column)? {
+        KeyEncoding::Number => format!("CAST({name} + 0 AS CHAR)"),
+        KeyEncoding::Ordinal => format!("CAST(CAST({name} AS UNSIGNED) AS CHAR)"),
+        KeyEncoding::Double => format!("{name} + 0e0"),
+        KeyEncoding::Text => format!("CAST({name} AS CHAR)"),
+        KeyEncoding::Bytes => format!("HEX({name})"),
     })
 }
 
@@ -83,12 +83,12 @@ fn key_of(values: &[Raw]) -> Key {
 
 /// Validates the key value, because it comes from an offset that users can edit.
 fn literal(column: &ColumnDefinition, text: &str) -> Result<String> {
-    let (form, has_only) = (Form::of(column)?, |others: &str| text.chars().all(|it| it.is_ascii_hexdigit() || others.contains(it)));
+    let (form, has_only) = (KeyEncoding::of(column)?, |others: &str| text.chars().all(|it| it.is_ascii_hexdigit() || others.contains(it)));
     match (form, &column.charset) {
-        (Form::Number | Form::Ordinal | Form::Double, _) if text.parse::<f64>().is_ok() && has_only("-.") => Ok(text.to_owned()),
-        (Form::Text, _) if has_only("-.: ") => Ok(format!("'{text}'")),
-        (Form::Bytes, Some(charset)) if has_only("") => Ok(format!("_{charset} x'{text}'")),
-        (Form::Bytes, None) if has_only("") => Ok(format!("x'{text}'")),
+        (KeyEncoding::Number | KeyEncoding::Ordinal | KeyEncoding::Double, _) if text.parse::<f64>().is_ok() && has_only("-.") => Ok(text.to_owned()),
+        (KeyEncoding::Text, _) if has_only("-.: ") => Ok(format!("'{text}'")),
+        (KeyEncoding::Bytes, Some(charset)) if has_only("") => Ok(format!("_{charset} x'{text}'")),
+        (KeyEncoding::Bytes, None) if has_only("") => Ok(format!("x'{text}'")),
         _ => Err(ConnectError::failed(format!("the offset has no value of {} to go on from: ask again", column.name))),
     }
 }
@@ -107,8 +107,8 @@ fn comparison(table: &TableDefinition, order: &[usize], key: &Key, [strict, last
 }
 
 impl Queries {
-    pub(super) fn new(settings: Arc<Settings>, facts: Arc<Facts>) -> Queries {
-        Queries { settings, facts, server: None, from: String::new(), table: Arc::default(), proof: Proof::NeedsLocks }
+    pub(super) fn new(settings: Arc<Settings>, facts: Arc<ServerInfo>) -> Queries {
+        Queries { settings, facts, server: None, from: String::new(), table: Arc::default(), proof: Visibility::NeedsLocks }
     }
 
     async fn server(&mut self) -> Result<&mut Server> {
@@ -150,14 +150,14 @@ impl Queries {
         conditions.extend(scan.condition.map(|condition| format!("({condition}\n)")));
         let order = if scan.order.is_empty() { String::new() } else { format!("ORDER BY {}", self.names(scan.order, "").join(", ")) };
         // A query that never waits is in no deadlock, so it cannot make a writer fail.
-        let locks = if self.proof == Proof::NeedsLocks { "FOR SHARE NOWAIT" } else { "" };
+        let locks = if self.proof == Visibility::NeedsLocks { "FOR SHARE NOWAIT" } else { "" };
         let columns = if columns.is_empty() { "1" } else { &columns };
         Ok(format!("SELECT {columns} FROM {} WHERE {} {order} LIMIT {} {locks}", self.from, conditions.join(" AND "), scan.limit))
     }
 
     /// Uses a prepared statement, which prevents stacked queries and keeps FLOAT precision.
-    async fn fetch(&mut self, sql: String) -> Result<Piece<Vec<Raw>>> {
-        let (server, mut piece) = (self.server().await?, Piece::default());
+    async fn fetch(&mut self, sql: String) -> Result<ChunkRows<Vec<Raw>>> {
+        let (server, mut piece) = (self.server().await?, ChunkRows::default());
         let limit = server.timeout;
         let statement = within(limit, server.connection().prep(sql)).await?;
         let mut result = within(limit, server.connection().exec_iter(&statement, ())).await?;
@@ -188,11 +188,11 @@ impl Reader for Queries {
     type Described = Arc<TableDefinition>;
     type Row = Vec<Raw>;
 
-    async fn tables(&mut self) -> Result<Vec<Readable>> {
+    async fn tables(&mut self) -> Result<Vec<CapturedTable>> {
         let (facts, mut captured) = (self.facts.clone(), Vec::new());
         for id in self.server().await?.tables(&facts).await? {
             if self.settings.captures(&id)? {
-                captured.push(Readable { parts: vec![id.clone()], id, is_streamed: true });
+                captured.push(CapturedTable { parts: vec![id.clone()], id, is_streamed: true });
             }
         }
         Ok(captured)
@@ -236,7 +236,7 @@ impl Reader for Queries {
         self.has_row(&format!("WHERE {}", self.names(columns, " IS NULL").join(" OR "))).await
     }
 
-    async fn has_twins(&mut self, columns: &[usize]) -> Result<bool> {
+    async fn has_duplicates(&mut self, columns: &[usize]) -> Result<bool> {
         self.has_row(&format!("GROUP BY {} HAVING COUNT(*) > 1", self.names(columns, "").join(", "))).await
     }
 
@@ -246,7 +246,7 @@ impl Reader for Queries {
         Ok(piece.rows.first().map(|row| key_of(row)))
     }
 
-    async fn scan(&mut self, scan: &Scan<'_>) -> Result<Piece<Vec<Raw>>> {
+    async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<Vec<Raw>>> {
         let mut piece = self.fetch(self.select(scan)?).await.map_err(|error| match error.to_string().ends_with(LOCKED) {
             true => {
                 ConnectError::retriable("its next rows are locked, and without gtid_mode=ON it cannot tell if their commit is under way")
@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_of_several_columns_is_compared_one_by_one_and_stays_a_value() {
+    fn composite_keys_compare_per_column_and_cannot_inject_sql() {
         let mut columns =
             vec![ColumnDefinition::new("a".to_owned(), Kind::Enum, ""), ColumnDefinition::new("b".to_owned(), Kind::VarChar, "")];
         columns[1].set_charset("latin1");

@@ -20,7 +20,7 @@ fn shown(found: &[Discrepancy]) -> String {
 fn run(statements: &str, sql_mode: u64) -> (Catalog, String) {
     let settings = Arc::new(test_settings(&[("database.include.list", "d"), ("column.exclude.list", "d.t.hidden")]));
     let (mut unseen, mut catalog, events, mut found) =
-        (Unseen::new(&settings, false), Catalog::default(), events(&settings).unwrap(), Vec::new());
+        (UnloggedChanges::new(&settings, false), Catalog::default(), events(&settings).unwrap(), Vec::new());
     for text in ["CREATE DATABASE d", "CREATE DATABASE o", TABLE, "ROWS"].into_iter().chain(statements.split("; ")) {
         if text == "ROWS" {
             unseen.saw_rows(&TableId::new("d", "t"));
@@ -33,7 +33,7 @@ fn run(statements: &str, sql_mode: u64) -> (Catalog, String) {
 }
 
 #[test]
-fn an_ordinary_migration_leaves_no_entry() {
+fn an_ordinary_migration_adds_no_ledger_entry() {
     for statements in [
         "ALTER TABLE t ADD x INT, ADD y INT NOT NULL DEFAULT 5, ADD z ENUM('A') DEFAULT 'a', ADD hidden INT NOT NULL",
         "ALTER TABLE t MODIFY n BIGINT, MODIFY v TEXT, MODIFY d DECIMAL(9, 4), MODIFY w DATETIME(6) FIRST",
@@ -50,7 +50,7 @@ fn an_ordinary_migration_leaves_no_entry() {
 }
 
 #[test]
-fn only_a_strict_session_keeps_the_values_that_a_narrower_column_takes() {
+fn narrowing_a_column_is_lossless_only_in_strict_mode() {
     for (clause, column) in [
         ("MODIFY n SMALLINT", "n"),
         ("MODIFY n BIGINT UNSIGNED", "n"),
@@ -65,7 +65,7 @@ fn only_a_strict_session_keeps_the_values_that_a_narrower_column_takes() {
 }
 
 #[test]
-fn rows_that_change_without_events_have_an_entry() {
+fn unlogged_row_changes_get_a_ledger_entry() {
     for (statements, expected) in [
         ("ALTER TABLE t ADD x DATETIME DEFAULT NOW(), ADD y INT NOT NULL", "added-column t.x, added-column t.y"),
         ("ALTER TABLE t ADD x INT AS (n + 1), ADD y TEXT DEFAULT ('a')", "added-column t.x, added-column t.y"),
@@ -109,8 +109,8 @@ fn a_cascade_reaches_captured_tables_through_others() {
     let map = TableMap::parse(&[0, 0, 0, 0, 0, 0, 0, 0, 1, b'o', 0, 1, b't', 0, 2, 1, 1, 0, 0], true).unwrap();
     let found = |event_type: u8, flags: u8, rows: &[u8]| {
         let event = [&[0, 0, 0, 0, 0, 0, flags, 0, 2][..], rows].concat();
-        let set_off = cascades.set_off(&top, &map, event_type, &event);
-        shown(&set_off.iter().flat_map(|it| cascades.discrepancies(it, |_| true, &events(&settings).unwrap()).unwrap()).collect::<Vec<_>>())
+        let triggered_by = cascades.triggered_by(&top, &map, event_type, &event);
+        shown(&triggered_by.iter().flat_map(|it| cascades.discrepancies(it, |_| true, &events(&settings).unwrap()).unwrap()).collect::<Vec<_>>())
     };
     let (insert, update, delete) = (23, 24, 25);
     assert_eq!(found(delete, 0, &[]), "cascaded-values nulled.middle, cascaded-rows gone, cascaded-rows gone");

@@ -11,7 +11,7 @@ fn converter_in(session: Sql, column: &str, key: &str) -> Converter {
     let (mut catalog, sql) = (Catalog::default(), Sql { text: format!("CREATE TABLE d.t (c {column}) CHARSET utf8mb4"), ..session });
     catalog.apply(&parse(&sql, false, false).unwrap(), None);
     let table = catalog.table(&TableId::new("d", "t")).unwrap();
-    Converter::new(table.columns[0].clone(), Forms::new(&test_settings(key.split_once('=').as_slice()).config))
+    Converter::new(table.columns[0].clone(), ValueModes::new(&test_settings(key.split_once('=').as_slice()).config))
 }
 
 fn converter(column: &str, key: &str) -> Converter {
@@ -23,7 +23,7 @@ fn day(year: u16, month: u8, micros: i64) -> Cell<'static> {
 }
 
 #[test]
-fn a_value_that_changes_has_its_loss() {
+fn lossy_conversions_are_reported() {
     let (text, bytes) = (|text: &str| Cell::Text(text.to_owned()), |bytes: &'static [u8]| Cell::Bytes(bytes.into()));
     let (connect, iso, double) = ("time.precision.mode=connect", "time.precision.mode=isostring", "decimal.handling.mode=double");
     for (column, key, kept, changed, expected) in [

@@ -22,11 +22,11 @@ const KEPT: usize = 16_384;
 /// No running transaction is this far past the last completed one. Such an id has wrapped around.
 const AHEAD: u32 = 1 << 24;
 /// After this time the reader fails with the reason, and begins again.
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) struct Commits(Mutex<Sent>);
+pub(super) struct Commits(Mutex<SentXids>);
 
-struct Sent {
+struct SentXids {
     /// The sent transaction ids not yet known to be visible.
     recent: VecDeque<u32>,
     /// Every sent id that is not in `recent` is visible or precedes this id.
@@ -39,22 +39,22 @@ fn precedes(one: u32, other: u32) -> bool {
 }
 
 /// A parsed `txid_current_snapshot`.
-struct Visible {
+struct XidSnapshot {
     xmin: u32,
     xmax: u32,
     running: Vec<u32>,
 }
 
-impl Visible {
-    fn parse(text: &str) -> Option<Visible> {
+impl XidSnapshot {
+    fn parse(text: &str) -> Option<XidSnapshot> {
         let ids = text.split([':', ',']).filter(|id| !id.is_empty()).map(|id| id.parse::<u64>().ok().map(|id| id as u32));
         let ids = ids.collect::<Option<Vec<_>>>()?;
         let [xmin, xmax, running @ ..] = &ids[..] else { return None };
-        Some(Visible { xmin: *xmin, xmax: *xmax, running: running.to_vec() })
+        Some(XidSnapshot { xmin: *xmin, xmax: *xmax, running: running.to_vec() })
     }
 
-    async fn now(session: &mut Session) -> Result<Visible> {
-        Visible::parse(session.query_one("SELECT txid_current_snapshot()").await?.text(0)).ok_or_else(malformed)
+    async fn now(session: &mut Session) -> Result<XidSnapshot> {
+        XidSnapshot::parse(session.query_one("SELECT txid_current_snapshot()").await?.text(0)).ok_or_else(malformed)
     }
 
     fn lacks(&self, xid: u32) -> bool {
@@ -67,7 +67,7 @@ impl Commits {
         // `age` counts from the next transaction id. Requesting that id would be a write.
         let query = "SELECT low + age(low::text::xid) FROM mod(txid_snapshot_xmax(txid_current_snapshot()), 4294967296) low";
         let horizon = session.query_one(query).await?.number(0) as u32;
-        Ok(Commits(Mutex::new(Sent { recent: VecDeque::new(), horizon })))
+        Ok(Commits(Mutex::new(SentXids { recent: VecDeque::new(), horizon })))
     }
 
     pub(super) fn add(&self, xid: u32) {
@@ -81,7 +81,7 @@ impl Commits {
     }
 
     /// Forgets what is visible, and returns the rest with the horizon.
-    fn doubtful(&self, visible: &Visible) -> (Vec<u32>, u32) {
+    fn not_yet_visible(&self, visible: &XidSnapshot) -> (Vec<u32>, u32) {
         let mut sent = self.0.lock();
         sent.recent.retain(|xid| visible.lacks(*xid));
         (sent.recent.iter().copied().collect(), sent.horizon)
@@ -89,8 +89,8 @@ impl Commits {
 
     /// Waits until queries see all changes sent so far. `tables` is a query for the table OIDs.
     pub(super) async fn wait(&self, session: &mut Session, tables: &str) -> Result<()> {
-        let (began, mut visible) = (Instant::now(), Visible::now(session).await?);
-        let (mut hidden, horizon) = self.doubtful(&visible);
+        let (began, mut visible) = (Instant::now(), XidSnapshot::now(session).await?);
+        let (mut hidden, horizon) = self.not_yet_visible(&visible);
         loop {
             let problem = match hidden.first() {
                 Some(xid) => format!("queries do not see the transaction {xid} yet: check the standbys of synchronous_standby_names"),
@@ -102,11 +102,11 @@ impl Commits {
                     None => return Ok(()),
                 },
             };
-            if began.elapsed() >= LIMIT {
+            if began.elapsed() >= TIMEOUT {
                 return Err(ConnectError::retriable(problem));
             }
             sleep(began.elapsed().min(Duration::from_millis(250))).await;
-            visible = Visible::now(session).await?;
+            visible = XidSnapshot::now(session).await?;
             hidden.retain(|xid| visible.lacks(*xid));
         }
     }
@@ -128,12 +128,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sent_transaction_is_doubted_until_it_is_visible_also_where_the_ids_wrap() {
-        let commits = Commits(Mutex::new(Sent { recent: VecDeque::new(), horizon: u32::MAX - 9 }));
+    fn sent_transactions_are_tracked_until_visible_across_wraparound() {
+        let commits = Commits(Mutex::new(SentXids { recent: VecDeque::new(), horizon: u32::MAX - 9 }));
         [u32::MAX - 5, u32::MAX - 1, u32::MAX, 3, 5].into_iter().for_each(|xid| commits.add(xid));
-        let visible = Visible::parse("4294967294:4294967300:4294967294").unwrap();
-        assert_eq!(commits.doubtful(&visible), (vec![u32::MAX - 1, 5], u32::MAX - 9));
+        let visible = XidSnapshot::parse("4294967294:4294967300:4294967294").unwrap();
+        assert_eq!(commits.not_yet_visible(&visible), (vec![u32::MAX - 1, 5], u32::MAX - 9));
         (6..6 + KEPT as u32).for_each(|xid| commits.add(xid));
-        assert_eq!(commits.doubtful(&Visible::parse("4295967296:4295967296:").unwrap()), (Vec::new(), 6));
+        assert_eq!(commits.not_yet_visible(&XidSnapshot::parse("4295967296:4295967296:").unwrap()), (Vec::new(), 6));
     }
 }

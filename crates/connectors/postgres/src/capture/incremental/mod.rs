@@ -42,7 +42,7 @@ impl Incremental {
     }
 
     /// Called after each message. Returns whether to pause reading for [`Incremental::step`].
-    pub(super) fn has_turn(&mut self, changes: &Changes) -> bool {
+    pub(super) fn should_step(&mut self, changes: &Changes) -> bool {
         if let Some(xid) = changes.xid() {
             if self.last_xid.replace(xid) != Some(xid) {
                 self.commits.add(xid);
@@ -55,7 +55,7 @@ impl Incremental {
 
     /// Appends the records of a chunk, if one is ready.
     pub(super) fn step(&mut self, changes: &mut Changes, out: &mut Vec<Record>) {
-        if let (true, Some(chunks)) = (self.has_turn(changes), &mut self.chunks) {
+        if let (true, Some(chunks)) = (self.should_step(changes), &mut self.chunks) {
             chunks.step(&mut Stream { settings: &self.settings, commits: &self.commits, changes }, Instant::now(), out);
         }
     }

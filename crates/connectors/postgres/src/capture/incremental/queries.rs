@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use ottla_connect_api::{ConnectError, Result, async_trait};
 use ottla_connector_capture::TableId;
-use ottla_connector_capture::incremental::{Definition, Key, Piece, Readable, Reader, Scan, SortColumn};
+use ottla_connector_capture::incremental::{Definition, Key, ChunkRows, CapturedTable, Reader, Scan, SortColumn};
 use ottla_wire::internal::SharedSort;
 use postgres_protocol::message::frontend;
 use tokio::time::{Instant, sleep};
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::commits::Commits;
 use crate::capture::catalog::{self, Attribute, Types, sql_name};
 use crate::capture::config::Settings;
-use crate::capture::narrowing::Narrowing;
+use crate::capture::narrowing::PublicationFilter;
 use crate::capture::position::Lsn;
 use crate::capture::reader::{Reader as Fields, malformed};
 use crate::capture::session::{Row, Session, literal};
@@ -140,7 +140,7 @@ impl Reader for Queries {
     type Described = (Vec<Attribute>, Types);
     type Row = BytesMut;
 
-    async fn tables(&mut self) -> Result<Vec<Readable>> {
+    async fn tables(&mut self) -> Result<Vec<CapturedTable>> {
         let settings = self.settings.clone();
         let session = self.session().await?;
         let query = format!(
@@ -157,10 +157,10 @@ impl Reader for Queries {
         for row in &published {
             partitions.entry(row.number(1)).or_default().extend(names.get(&row.number(0)).map(|id| TableId::clone(id)));
         }
-        let readable = |table: &catalog::Listed| {
+        let readable = |table: &catalog::PgTable| {
             let root = names.get(&table.root).filter(|_| streamed.contains(&table.root)).map(|root| vec![TableId::clone(root)]);
             let parts = root.or_else(|| partitions.get(&table.oid).filter(|parts| !parts.is_empty()).cloned());
-            Readable { id: table.id.clone(), is_streamed: parts.is_some(), parts: parts.unwrap_or_else(|| vec![table.id.clone()]) }
+            CapturedTable { id: table.id.clone(), is_streamed: parts.is_some(), parts: parts.unwrap_or_else(|| vec![table.id.clone()]) }
         };
         Ok(tables.iter().map(readable).collect())
     }
@@ -191,7 +191,7 @@ impl Reader for Queries {
             facts.number(0)
         );
         let details = session.query(&query).await?;
-        let narrowing = Narrowing::read(session, &settings, facts.number(0)).await?;
+        let narrowing = PublicationFilter::read(session, &settings, facts.number(0)).await?;
         narrowing.choose_key(&mut attributes);
         let has_index = attributes.iter().zip(&details).all(|(attribute, detail)| narrowing.keeps(attribute) || !detail.flag(3));
         let (attributes, details): (Vec<_>, Vec<_>) = attributes.into_iter().zip(details).filter(|(it, _)| narrowing.keeps(it)).unzip();
@@ -202,8 +202,8 @@ impl Reader for Queries {
             is_required: attribute.is_required,
             is_unique: detail.flag(2),
         };
-        let mut key: Vec<usize> = (0..attributes.len()).filter(|&place| attributes[place].key_place.is_some()).collect();
-        key.shared_sort_by_key(|&place| attributes[place].key_place);
+        let mut key: Vec<usize> = (0..attributes.len()).filter(|&place| attributes[place].key_position.is_some()).collect();
+        key.shared_sort_by_key(|&place| attributes[place].key_position);
         let index: Vec<usize> = (0..details.len()).filter(|&place| has_index && details[place].flag(3)).collect();
         let identity = if index.is_empty() { key.clone() } else { index };
         let columns = attributes.iter().zip(&details).map(column).collect();
@@ -218,7 +218,7 @@ impl Reader for Queries {
         self.has_row(&format!("WHERE NOT ROW({}) IS NOT NULL", self.list(columns, ""))).await
     }
 
-    async fn has_twins(&mut self, columns: &[usize]) -> Result<bool> {
+    async fn has_duplicates(&mut self, columns: &[usize]) -> Result<bool> {
         self.has_row(&format!("GROUP BY {} HAVING count(*) > 1", self.list(columns, ""))).await
     }
 
@@ -228,8 +228,8 @@ impl Reader for Queries {
         Ok(row.map(|row| (0..order.len()).map(|place| row.text(place).to_owned()).collect()))
     }
 
-    async fn scan(&mut self, scan: &Scan<'_>) -> Result<Piece<BytesMut>> {
-        let (select, columns, mut piece) = (self.select(scan), selected(scan), Piece::<BytesMut>::default());
+    async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<BytesMut>> {
+        let (select, columns, mut piece) = (self.select(scan), selected(scan), ChunkRows::<BytesMut>::default());
         let session = self.session().await?;
         // A cursor takes its snapshot before reading, which may itself write unflushed WAL.
         run_alone(session, &format!("DECLARE chunk NO SCROLL CURSOR FOR {select}")).await?;

@@ -6,7 +6,7 @@ use ottla_schema::limits;
 
 use super::ANYTHING_FIELDS;
 use super::node::{Node, Shape};
-use crate::registry::model::{aligned, deeper, from_bytes, from_integer, map_of, misfit, to_bytes, to_integer, to_real, union_member};
+use crate::registry::model::{align_fields, deeper, from_bytes, from_integer, map_of, type_mismatch, to_bytes, to_integer, to_real, union_member};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Logical, Result, Schema, Struct, Type, Value};
 
@@ -115,7 +115,7 @@ fn write_primitive(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<
     match (&schema.ty, value) {
         (Type::Boolean, Value::Boolean(value)) => out.push((*value).into()),
         (Type::String, Value::String(text)) => write_bytes(out, text.as_bytes()),
-        (Type::Boolean | Type::String, _) => return Err(misfit(value, schema)),
+        (Type::Boolean | Type::String, _) => return Err(type_mismatch(value, schema)),
         (Type::Float32, _) => out.extend((to_real(value, schema)? as f32).to_le_bytes()),
         (Type::Float64, _) => out.extend(to_real(value, schema)?.to_le_bytes()),
         (Type::Bytes, _) => write_bytes(out, &to_bytes(value, schema)?),
@@ -125,7 +125,7 @@ fn write_primitive(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<
 }
 
 pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
-    let unfit = || misfit(value, &node.schema);
+    let unfit = || type_mismatch(value, &node.schema);
     match (&node.shape, value) {
         (Shape::FineTime, Value::Date(_) | Value::Time(_) | Value::Timestamp(_)) => {
             Err(ConnectError::data("the registered type has a finer unit than this time; convert the time to an integer of that unit"))
@@ -151,7 +151,7 @@ pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<
             write(&entry[0], key, options, out).and_then(|()| write(&entry[1], value, options, out))
         }),
         (Shape::Record(fields), _) => {
-            for ((name, (field, default)), member) in fields.iter().zip(aligned(value, &node.schema, fields, options)?) {
+            for ((name, (field, default)), member) in fields.iter().zip(align_fields(value, &node.schema, fields, options)?) {
                 write(field, member.or(default.as_ref()).unwrap_or(&Value::Null), options, out).map_err(|error| error.context(name))?;
             }
             Ok(())
@@ -177,7 +177,7 @@ fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: 
     let value = member.map_or(value, |(_, value)| value);
     let mut typed = branches.iter().enumerate().filter_map(|(index, branch)| Some((index, branch.as_ref()?)));
     if value.is_null() {
-        let index = branches.iter().position(Option::is_none).ok_or_else(|| misfit(value, &node.schema))?;
+        let index = branches.iter().position(Option::is_none).ok_or_else(|| type_mismatch(value, &node.schema))?;
         write_long(out, index as i64);
         return Ok(());
     }
@@ -196,7 +196,7 @@ fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: 
         }
         out.truncate(start);
     }
-    Err(failure.unwrap_or_else(|| misfit(value, &node.schema)))
+    Err(failure.unwrap_or_else(|| type_mismatch(value, &node.schema)))
 }
 
 pub(super) fn write_anything(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {

@@ -3,40 +3,40 @@
 use super::binary::{Reader, write, write_anything};
 use super::node::Node;
 use super::types;
-use crate::registry::model::{Plan, Tell, from_bytes, to_bytes};
+use crate::registry::model::{ValueCodec, WarnFn, from_bytes, to_bytes};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
-pub(crate) fn plan(parsed: &dyn ottla_schema::Schema, options: Options) -> Result<Box<dyn Plan>> {
+pub(crate) fn plan(parsed: &dyn ottla_schema::Schema, options: Options) -> Result<Box<dyn ValueCodec>> {
     let types = types::of(parsed)?;
-    Ok(Box::new(AvroPlan { root: types::read(types, options)?, is_bare: types.is_bare(), options }))
+    Ok(Box::new(AvroValueCodec { root: types::read(types, options)?, is_bare: types.is_bare(), options }))
 }
 
-struct AvroPlan {
+struct AvroValueCodec {
     root: Option<Node>,
     is_bare: bool,
     options: Options,
 }
 
-impl Plan for AvroPlan {
+impl ValueCodec for AvroValueCodec {
     fn schema(&self) -> Option<&SchemaRef> {
         self.root.as_ref().map(|root| &root.schema)
     }
 
-    fn read(&self, bytes: Bytes, _: Tell<'_>) -> Result<Data> {
+    fn read(&self, bytes: Bytes, _: WarnFn<'_>) -> Result<Data> {
         let mut reader = Reader::new(&bytes);
         let data = match &self.root {
             Some(root) if self.is_bare => return Ok(Data::new(root.schema.clone(), from_bytes(bytes, &root.schema)?)),
             Some(root) => Data::new(root.schema.clone(), reader.value(root)?),
             None => Data::schemaless(reader.anything(0)?),
         };
-        if self.options.refuses_leftovers {
+        if self.options.rejects_trailing_bytes {
             reader.input.finish().map_err(ConnectError::data)?;
         }
         Ok(data)
     }
 
-    fn write(&self, value: &Value, out: &mut Vec<u8>, _: Tell<'_>) -> Result<()> {
+    fn write(&self, value: &Value, out: &mut Vec<u8>, _: WarnFn<'_>) -> Result<()> {
         match &self.root {
             Some(root) if self.is_bare => to_bytes(value, &root.schema).map(|bytes| out.extend_from_slice(&bytes)),
             Some(root) => write(root, value, self.options, out),

@@ -45,7 +45,7 @@ struct Writer {
 impl Writer {
     fn nullable(&mut self, schema: &Schema, depth: usize) -> Result<Json> {
         let depth = deeper(depth)?;
-        if self.suits_a_union(schema) {
+        if self.is_valid_union(schema) {
             let mut branches = Vec::from_iter(schema.optional.then(|| json!("null")));
             for field in schema.fields() {
                 branches.push(self.required(&field.schema, depth)?);
@@ -63,7 +63,7 @@ impl Writer {
 
     /// Returns whether the schema can be an Avro union, whose branches must differ in type.
     /// Otherwise it becomes a record, as does a Protobuf oneof, whose members have names.
-    fn suits_a_union<'a>(&self, schema: &'a Schema) -> bool {
+    fn is_valid_union<'a>(&self, schema: &'a Schema) -> bool {
         let kind = |branch: &'a Schema| match &branch.ty {
             Type::Int8 | Type::Int16 => (Type::Int32.name(), None, None),
             Type::Map(key, _) if !is_plain_key(key) => ("ARRAY", None, None),

@@ -6,7 +6,7 @@ mod values;
 
 use ottla_schema::{Codec, CodecOptions, Dependency};
 
-use super::model::{Budget, Plan, Tell};
+use super::model::{Budget, ValueCodec, WarnFn};
 use super::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
@@ -17,38 +17,38 @@ const ONE_OF: &str = "io.confluent.connect.json.OneOf";
 /// Stands for null among the symbols of an enum.
 const NULL_SYMBOL: &str = "<NULL>";
 
-pub(super) fn plan(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], options: Options) -> Result<Box<dyn Plan>> {
+pub(super) fn plan(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], options: Options) -> Result<Box<dyn ValueCodec>> {
     let validator = options.validates.then(|| parsed.codec(&CodecOptions { validate: true, ..CodecOptions::default() }));
     let validator = validator.transpose().map_err(ConnectError::data)?;
-    Ok(Box::new(JsonPlan { schema: types::read(parsed.canonical(), dependencies, options)?, validator, options }))
+    Ok(Box::new(JsonValueCodec { schema: types::read(parsed.canonical(), dependencies, options)?, validator, options }))
 }
 
-struct JsonPlan {
+struct JsonValueCodec {
     /// `None` if the schema allows every value.
     schema: Option<SchemaRef>,
     validator: Option<Box<dyn Codec>>,
     options: Options,
 }
 
-impl JsonPlan {
+impl JsonValueCodec {
     fn validate(&self, json: &[u8]) -> Result<()> {
         self.validator.iter().try_for_each(|validator| validator.decode(&[], json, &mut Vec::new())).map_err(ConnectError::data)
     }
 }
 
-impl Plan for JsonPlan {
+impl ValueCodec for JsonValueCodec {
     fn schema(&self) -> Option<&SchemaRef> {
         self.schema.as_ref()
     }
 
-    fn read(&self, bytes: Bytes, _tell: Tell<'_>) -> Result<Data> {
+    fn read(&self, bytes: Bytes, _tell: WarnFn<'_>) -> Result<Data> {
         self.validate(&bytes)?;
         let json = serde_json::from_slice(&bytes).map_err(|error| ConnectError::data(format!("it is not JSON: {error}")))?;
         let mut reader = values::Reader::new(self.options, Budget::of_record(bytes.len()));
         Ok(Data { value: reader.value(self.schema.as_ref(), json, 0)?, schema: self.schema.clone() })
     }
 
-    fn write(&self, value: &Value, out: &mut Vec<u8>, _tell: Tell<'_>) -> Result<()> {
+    fn write(&self, value: &Value, out: &mut Vec<u8>, _tell: WarnFn<'_>) -> Result<()> {
         let start = out.len();
         values::write(self.schema.as_deref(), value, self.options, 0, out)?;
         self.validate(&out[start..])

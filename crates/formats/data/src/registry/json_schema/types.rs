@@ -19,22 +19,22 @@ pub(super) fn read(text: &str, dependencies: &[Dependency], options: Options) ->
     }
     let others = dependencies.iter().map(|it| Ok((it.name.as_str(), parse(&it.text)?))).collect::<Result<Vec<_>>>()?;
     let mut reader = Reader { options, others: &others, budget: Budget::of_schema() };
-    reader.schema(Place { json: &root, document: &root }, 0).map(|schema| Some(schema.into()))
+    reader.schema(Subschema { json: &root, document: &root }, 0).map(|schema| Some(schema.into()))
 }
 
 /// A subschema, and the document in which its references are looked up.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct Subschema<'a> {
     json: &'a Json,
     document: &'a Json,
 }
 
-impl<'a> Place<'a> {
-    fn at(self, json: &'a Json) -> Place<'a> {
-        Place { json, ..self }
+impl<'a> Subschema<'a> {
+    fn at(self, json: &'a Json) -> Subschema<'a> {
+        Subschema { json, ..self }
     }
 
-    fn list(self, key: &str) -> impl Iterator<Item = Place<'a>> + use<'a> {
+    fn list(self, key: &str) -> impl Iterator<Item = Subschema<'a>> + use<'a> {
         self.json[key].as_array().into_iter().flatten().map(move |json| self.at(json))
     }
 }
@@ -43,7 +43,7 @@ impl<'a> Place<'a> {
 #[derive(Default)]
 struct Properties<'a> {
     /// The subschemas of each property: several if more than one `allOf` part gives it a type.
-    all: IndexMap<&'a str, Vec<Place<'a>>>,
+    all: IndexMap<&'a str, Vec<Subschema<'a>>>,
     required: std::collections::HashSet<&'a str>,
 }
 
@@ -54,13 +54,13 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn follow(&self, place: Place<'a>, reference: &str) -> Result<Place<'a>> {
+    fn follow(&self, place: Subschema<'a>, reference: &str) -> Result<Subschema<'a>> {
         let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
         let document = match self.others.iter().find(|other| other.0 == name || other.1["$id"] == name) {
             Some((_, other)) => Some(other),
             None => (name.is_empty() || place.document["$id"] == name).then_some(place.document),
         };
-        let found = document.and_then(|document| Some(Place { json: document.pointer(pointer)?, document }));
+        let found = document.and_then(|document| Some(Subschema { json: document.pointer(pointer)?, document }));
         found.ok_or_else(|| ConnectError::data(format!("the converter cannot follow the $ref {reference}")))
     }
 
@@ -69,12 +69,12 @@ impl<'a> Reader<'a> {
         deeper(depth).map_err(|_| ConnectError::data("it contains itself or nests too deep, and the converter reads no recursive type"))
     }
 
-    fn schema(&mut self, place: Place<'a>, depth: usize) -> Result<Schema> {
+    fn schema(&mut self, place: Subschema<'a>, depth: usize) -> Result<Schema> {
         let (json, depth) = (place.json, self.deeper(depth)?);
         let types: Vec<&str> = json["type"].as_str().into_iter().chain(place.list("type").filter_map(|it| it.json.as_str())).collect();
         let mut properties = Properties::default();
         self.collect(place, &mut properties, depth)?;
-        let branches: Vec<Place<'a>> = place.list("oneOf").chain(place.list("anyOf")).collect();
+        let branches: Vec<Subschema<'a>> = place.list("oneOf").chain(place.list("anyOf")).collect();
         let mut schema = if let Some(reference) = json["$ref"].as_str().filter(|_| json.get("properties").is_none()) {
             self.schema(self.follow(place, reference)?, depth)?
         } else if !branches.is_empty() && properties.all.is_empty() && branches.iter().any(|branch| has_type(branch.json)) {
@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Gathers the properties of an object and of all that it extends.
-    fn collect(&mut self, place: Place<'a>, properties: &mut Properties<'a>, depth: usize) -> Result<()> {
+    fn collect(&mut self, place: Subschema<'a>, properties: &mut Properties<'a>, depth: usize) -> Result<()> {
         let mut parts = Vec::new();
         self.gather(place, &mut parts, depth)?;
         for part in parts {
@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn typed(&mut self, ty: &str, place: Place<'a>, properties: &Properties<'a>, depth: usize) -> Result<Schema> {
+    fn typed(&mut self, ty: &str, place: Subschema<'a>, properties: &Properties<'a>, depth: usize) -> Result<Schema> {
         let json = place.json;
         let ty = match (ty, json["connect.type"].as_str().unwrap_or("")) {
             ("boolean", _) => Type::Boolean,
@@ -166,7 +166,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Merges the other subschemas into the last one, because a value must match them all.
-    fn merged(&mut self, places: &[Place<'a>], depth: usize) -> Result<Schema> {
+    fn merged(&mut self, places: &[Subschema<'a>], depth: usize) -> Result<Schema> {
         // An array without items only adds assertions, such as `minItems`.
         let complete = places.iter().copied().rfind(|place| place.json["type"] != "array" || has_type(&place.json["items"]));
         let last = complete.unwrap_or(places[places.len() - 1]);
@@ -199,12 +199,12 @@ impl<'a> Reader<'a> {
     }
 
     /// Narrows `ty` by these subschemas' item types, map value types and integer restrictions.
-    fn narrowed(&mut self, places: &[Place<'a>], ty: Type, depth: usize) -> Result<Type> {
+    fn narrowed(&mut self, places: &[Subschema<'a>], ty: Type, depth: usize) -> Result<Type> {
         let mut parts = Vec::new();
         for place in places {
             self.gather(*place, &mut parts, depth)?;
         }
-        let inner = |key: &str| -> Vec<Place<'a>> {
+        let inner = |key: &str| -> Vec<Subschema<'a>> {
             parts.iter().map(|part| part.at(&part.json[key])).filter(|inner| has_type(inner.json)).collect()
         };
         let (items, values) = (inner("items"), inner("additionalProperties"));
@@ -221,7 +221,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Adds all that a subschema extends, and then the subschema itself.
-    fn gather(&mut self, place: Place<'a>, parts: &mut Vec<Place<'a>>, depth: usize) -> Result<()> {
+    fn gather(&mut self, place: Subschema<'a>, parts: &mut Vec<Subschema<'a>>, depth: usize) -> Result<()> {
         let depth = self.deeper(depth)?;
         let referred = place.json["$ref"].as_str().map(|reference| self.follow(place, reference)).transpose()?;
         referred.into_iter().chain(place.list("allOf")).try_for_each(|part| self.gather(part, parts, depth))?;

@@ -12,7 +12,7 @@ use ottla_wire::internal::SharedSort;
 use serde_json::value::RawValue;
 
 use crate::registry::model::{
-    Budget, deeper, from_bytes, from_integer, is_plain_key, is_union, map_of, members, misfit, to_bytes, to_integer, to_real, union_member,
+    Budget, deeper, from_bytes, from_integer, is_plain_key, is_union, map_of, members, type_mismatch, to_bytes, to_integer, to_real, union_member,
 };
 use crate::registry::options::Options;
 use crate::{ConnectError, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
@@ -63,7 +63,7 @@ impl Reader {
             return match &schema.default {
                 Some(default) if !(self.options.keeps_nulls && schema.optional) => self.budget.copy(default),
                 _ if schema.optional => Ok(Value::Null),
-                _ => Err(misfit(&Value::Null, schema)),
+                _ => Err(type_mismatch(&Value::Null, schema)),
             };
         }
         let is_number = matches!(schema.ty, Type::Float32 | Type::Float64) || schema.logical() == Some(Logical::Decimal);
@@ -239,7 +239,7 @@ fn write_scalar(schema: Option<&Schema>, value: &Value, options: Options, out: &
             (Type::Float32 | Type::Float64, _) => drop(to_real(value, schema)?),
             (Type::Bytes, _) => return write_text(&STANDARD.encode(to_bytes(value, schema)?), out),
             (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, _) => drop(to_integer(value, schema)?),
-            _ => return Err(misfit(value, schema)),
+            _ => return Err(type_mismatch(value, schema)),
         }
     }
     let written = match value {

@@ -8,28 +8,28 @@ use ottla_schema::protobuf::outline::types_at;
 use super::reading;
 use super::types::{self, Node};
 use super::writing::Writer;
-use crate::registry::model::{Plan, Tell};
+use crate::registry::model::{ValueCodec, WarnFn};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 
-pub(crate) fn plan(parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<Box<dyn Plan>> {
+pub(crate) fn plan(parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<Box<dyn ValueCodec>> {
     let types = types_at(parsed, path).map_err(ConnectError::data)?;
-    Ok(Box::new(ProtobufPlan { root: types::root(&types, options)?, types, options, unknown_notice: Once::new() }))
+    Ok(Box::new(ProtobufValueCodec { root: types::root(&types, options)?, types, options, unknown_notice: Once::new() }))
 }
 
-struct ProtobufPlan {
+struct ProtobufValueCodec {
     types: Types,
     root: Node,
     options: Options,
     unknown_notice: Once,
 }
 
-impl Plan for ProtobufPlan {
+impl ValueCodec for ProtobufValueCodec {
     fn schema(&self) -> Option<&SchemaRef> {
         Some(&self.root.schema)
     }
 
-    fn read(&self, bytes: Bytes, tell: Tell<'_>) -> Result<Data> {
+    fn read(&self, bytes: Bytes, tell: WarnFn<'_>) -> Result<Data> {
         let (value, lacks_fields) = reading::read(&self.types, &self.root, &bytes, tell)?;
         if lacks_fields {
             let text =
@@ -39,7 +39,7 @@ impl Plan for ProtobufPlan {
         Ok(Data::new(self.root.schema.clone(), value))
     }
 
-    fn write(&self, value: &Value, out: &mut Vec<u8>, tell: Tell<'_>) -> Result<()> {
+    fn write(&self, value: &Value, out: &mut Vec<u8>, tell: WarnFn<'_>) -> Result<()> {
         let (writer, start) = (Writer { types: &self.types, options: self.options, tell }, out.len());
         writer.content(&self.root, Kind::Message(0), value, out).inspect_err(|_| out.truncate(start))
     }

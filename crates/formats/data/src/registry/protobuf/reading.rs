@@ -1,15 +1,15 @@
 //! Converts the Protobuf fields that `ottla_schema` parses into Connect values.
 
 use jiff::civil::Date;
-use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Occurrences, Plain, Raw, Run, Scalar, Types};
+use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Occurrences, ScalarValue, Raw, Run, Scalar, Types};
 
 use super::EPOCH;
 use super::types::{Mapping, Message, Node, Shape, unknown_prefix};
-use crate::registry::model::{Budget, Tell, from_bytes, from_integer, map_of};
+use crate::registry::model::{Budget, WarnFn, from_bytes, from_integer, map_of};
 use crate::{Bytes, ConnectError, Logical, Result, Schema, Struct, Value};
 
 /// Returns the record's value, and whether unknown fields were dropped.
-pub(super) fn read(types: &Types, root: &Node, record: &Bytes, tell: Tell<'_>) -> Result<(Value, bool)> {
+pub(super) fn read(types: &Types, root: &Node, record: &Bytes, tell: WarnFn<'_>) -> Result<(Value, bool)> {
     let mut reader = Reader { types, record, found: Occurrences::default(), budget: Budget::of_record(record.len()), tell };
     let whole = reader.found.push(record);
     let value = reader.message(root, &types.messages[0], whole)?;
@@ -22,7 +22,7 @@ struct Reader<'a> {
     record: &'a Bytes,
     found: Occurrences<'a>,
     budget: Budget,
-    tell: Tell<'a>,
+    tell: WarnFn<'a>,
 }
 
 impl<'a> Reader<'a> {
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
         let types = self.types;
         let scalar = if let Kind::Scalar(scalar) = kind { scalar } else { Scalar::Int32 };
         match (kind, scalar.read(raw).map_err(ConnectError::data)?) {
-            (Kind::Enum(index), Plain::Int(number)) => self.constant(&types.enums[index], number as i32),
+            (Kind::Enum(index), ScalarValue::Int(number)) => self.constant(&types.enums[index], number as i32),
             (_, plain) => self.plain(node, plain),
         }
     }
@@ -99,11 +99,11 @@ impl<'a> Reader<'a> {
         self.budget.spend(name.len() / 64).map(|()| name.into())
     }
 
-    fn plain(&self, node: &Node, plain: Plain<'_>) -> Result<Value> {
+    fn plain(&self, node: &Node, plain: ScalarValue<'_>) -> Result<Value> {
         Ok(match plain {
-            Plain::Bool(value) => Value::Boolean(value),
-            Plain::Int(number) | Plain::Long(number) => from_integer(number, &node.schema)?,
-            Plain::UnsignedLong(number) => {
+            ScalarValue::Bool(value) => Value::Boolean(value),
+            ScalarValue::Int(number) | ScalarValue::Long(number) => from_integer(number, &node.schema)?,
+            ScalarValue::UnsignedLong(number) => {
                 // Connect has no larger integer. All 64 bits stay, so Protobuf gets the value back.
                 let signed = number.cast_signed();
                 if signed < 0 {
@@ -113,10 +113,10 @@ impl<'a> Reader<'a> {
                 }
                 Value::Int64(signed)
             }
-            Plain::Float(number) => Value::Float32(number),
-            Plain::Double(number) => Value::Float64(number),
-            Plain::Text(text) => text.into(),
-            Plain::Bytes(bytes) => Value::Bytes(self.record.slice_ref(bytes)),
+            ScalarValue::Float(number) => Value::Float32(number),
+            ScalarValue::Double(number) => Value::Float64(number),
+            ScalarValue::Text(text) => text.into(),
+            ScalarValue::Bytes(bytes) => Value::Bytes(self.record.slice_ref(bytes)),
         })
     }
 
@@ -124,7 +124,7 @@ impl<'a> Reader<'a> {
         let schema = &node.schema;
         let part = |number: u32, scalar: Scalar| self.found.part(declared, fields, number, scalar).map_err(ConnectError::data);
         let integer = |number: u32, scalar: Scalar| {
-            part(number, scalar).map(|plain| if let Plain::Int(it) | Plain::Long(it) = plain { it } else { 0 })
+            part(number, scalar).map(|plain| if let ScalarValue::Int(it) | ScalarValue::Long(it) = plain { it } else { 0 })
         };
         let int = |number: u32| integer(number, Scalar::Int32);
         let milliseconds = |number: u32| {
@@ -139,7 +139,7 @@ impl<'a> Reader<'a> {
         let number = match schema.logical() {
             Some(Logical::Decimal) => {
                 let unscaled = match part(1, Scalar::Bytes)? {
-                    Plain::Bytes(bytes) if !bytes.is_empty() => self.record.slice_ref(bytes),
+                    ScalarValue::Bytes(bytes) if !bytes.is_empty() => self.record.slice_ref(bytes),
                     _ => Bytes::from_static(&[0]),
                 };
                 return from_bytes(unscaled, &Schema::decimal(int(3)? as i32));

@@ -5,22 +5,22 @@ use std::cell::RefCell;
 use ottla_schema::{CodecOptions, SchemaType, Strictness};
 use proptest::prelude::*;
 
-use crate::registry::{Options, Plan};
+use crate::registry::{Options, ValueCodec};
 use crate::{Bytes, ErrorKind, Result, Value};
 
 const LARGEST: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01";
 
 /// A codec and the warnings that it has reported.
-struct Rig {
-    plan: Box<dyn Plan>,
+struct Fixture {
+    plan: Box<dyn ValueCodec>,
     told: RefCell<Vec<String>>,
 }
 
-impl Rig {
-    fn new(text: &str) -> Rig {
+impl Fixture {
+    fn new(text: &str) -> Fixture {
         let parsed = ottla_schema::parse(SchemaType::Protobuf, text, &[], Strictness::Stored).expect("a schema");
         let plan = crate::registry::plan(&*parsed, &[], &[0], Options { unwraps_primitives: true, ..Options::default() });
-        Rig { plan: plan.expect("a plan"), told: RefCell::default() }
+        Fixture { plan: plan.expect("a plan"), told: RefCell::default() }
     }
 
     fn read(&self, bytes: &[u8]) -> Result<Value> {
@@ -33,7 +33,7 @@ impl Rig {
     }
 
     #[track_caller]
-    fn assert_told(&self, parts: &[&str]) {
+    fn assert_warned(&self, parts: &[&str]) {
         let told = self.told.take();
         assert!(told.len() == parts.len() && told.iter().zip(parts).all(|(text, part)| text.contains(part)), "{told:?}");
     }
@@ -44,7 +44,7 @@ fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
 }
 
 #[test]
-fn a_schema_may_stand_for_half_a_million_types() {
+fn a_schema_may_expand_to_half_a_million_types() {
     // A long name costs 16 units of the budget, which keeps the test quick.
     let constants: String = (0..100).map(|number| format!("C{number:0999} = {number};")).collect();
     let plan = |uses: usize| {
@@ -58,7 +58,7 @@ fn a_schema_may_stand_for_half_a_million_types() {
 }
 
 #[test]
-fn an_unsigned_value_that_changes_its_sign_is_told_once_and_comes_back() {
+fn an_unsigned_overflow_warns_once_and_round_trips() {
     let cases: [(&str, &[u8], &[u8], &str); 5] = [
         ("uint64 n = 1;", b"\x08", LARGEST, "M.n"),
         ("fixed64 n = 1;", b"\x09", b"\0\0\0\0\0\0\0\x80", "M.n"),
@@ -67,76 +67,76 @@ fn an_unsigned_value_that_changes_its_sign_is_told_once_and_comes_back() {
         ("map<bool, uint64> n = 1;", b"\x0a\x0d\x08\x01\x10", LARGEST, "nEntry.value"),
     ];
     for (field, head, number, name) in cases {
-        let (rig, record) = (Rig::new(&format!("syntax = 'proto3'; message M {{ {field} }}")), [head, number].concat());
+        let (rig, record) = (Fixture::new(&format!("syntax = 'proto3'; message M {{ {field} }}")), [head, number].concat());
         for _ in 0..2 {
             assert_eq!(rig.write(&rig.read(&record).expect("read")).as_ref(), Ok(&record));
         }
-        rig.assert_told(&[&format!("{name} has a value of 2^63 or more"), &format!("{name} has no sign")]);
+        rig.assert_warned(&[&format!("{name} has a value of 2^63 or more"), &format!("{name} has no sign")]);
     }
 }
 
 #[test]
-fn a_number_that_keeps_its_value_is_not_told_of_and_one_that_cannot_is_refused() {
-    let rig = Rig::new("syntax = 'proto3'; message M { uint64 a = 1; int64 b = 2; uint32 c = 3; fixed32 d = 4; }");
+fn numbers_in_range_do_not_warn_and_others_are_rejected() {
+    let rig = Fixture::new("syntax = 'proto3'; message M { uint64 a = 1; int64 b = 2; uint32 c = 3; fixed32 d = 4; }");
     let record = rig.write(&object([("a", i64::MAX.into()), ("b", Value::Int64(-1))])).expect("written");
     assert_eq!(rig.read(&record).expect("read").to_string(), "Struct{a=9223372036854775807,b=-1,c=0,d=0}");
     for name in ["c", "d"] {
         assert_eq!(rig.write(&object([(name, Value::Int64(-1))])).map_err(|error| error.kind()), Err(ErrorKind::Data));
     }
-    rig.assert_told(&[]);
+    rig.assert_warned(&[]);
 }
 
 #[test]
-fn a_field_that_may_have_been_a_group_is_refused_or_named() {
-    let rig = Rig::new("message M { optional .M.MyG myg = 1; repeated .M.R r = 2; message MyG {} message R {} }");
+fn a_possible_group_field_causes_an_error_or_a_warning() {
+    let rig = Fixture::new("message M { optional .M.MyG myg = 1; repeated .M.R r = 2; message MyG {} message R {} }");
     assert_eq!(rig.write(&object([("myg", Value::Null), ("r", Value::Array(Vec::new()))])), Ok(Vec::new()));
-    rig.assert_told(&[]);
+    rig.assert_warned(&[]);
 
     let refusal = rig.write(&rig.read(&[0x0b, 0x0c]).expect("read")).expect_err("refused");
     assert!(refusal.kind() == ErrorKind::Failed && refusal.to_string().starts_with("myg: the field looks like a group"), "{refusal}");
     assert_eq!(rig.write(&rig.read(&[0x13, 0x14, 0x13, 0x14]).expect("read")), Ok(vec![0x12, 0, 0x12, 0]));
-    rig.assert_told(&["declares M.r with 'group'"]);
+    rig.assert_warned(&["declares M.r with 'group'"]);
 
-    let source = Rig::new("message M { optional group MyG = 1 {} optional R r = 2; message R {} }");
+    let source = Fixture::new("message M { optional group MyG = 1 {} optional R r = 2; message R {} }");
     assert_eq!(source.write(&object([("myg", object([])), ("r", object([]))])), Ok(vec![0x0b, 0x0c, 0x12, 0]));
-    source.assert_told(&[]);
+    source.assert_warned(&[]);
 }
 
 #[test]
-fn an_unknown_field_and_an_extension_are_told_once() {
+fn unknown_fields_and_extensions_warn_once() {
     for record in [[0x10, 1], [0x18, 1]] {
-        let rig = Rig::new("message M { optional int32 a = 1; extensions 2; } extend M { optional int32 x = 2; }");
+        let rig = Fixture::new("message M { optional int32 a = 1; extensions 2; } extend M { optional int32 x = 2; }");
         rig.read(&[8, 1]).expect("read");
-        rig.assert_told(&[]);
+        rig.assert_warned(&[]);
         assert_eq!(rig.read(&record), rig.read(&record));
-        rig.assert_told(&["a record of M has extensions or fields that its schema lacks"]);
+        rig.assert_warned(&["a record of M has extensions or fields that its schema lacks"]);
     }
 }
 
 #[test]
-fn what_the_tools_refuse_to_read_gets_no_invented_value() {
+fn records_that_the_cli_decoder_rejects_get_no_invented_value() {
     let cases: [(&str, &[u8], &str); 3] = [
         ("required int32 a = 1;", &[], "a: the required field is missing"),
         ("optional google.protobuf.Timestamp a = 1;", &[0x0a, 2, 0x0a, 0], "a: seconds: the record has bytes with a length here"),
         ("optional int32 a = 1;", &[0x0a, 0, 8, 1], "a: the record has bytes with a length here"),
     ];
     for (field, record, expected) in cases {
-        let error = Rig::new(&format!("message M {{ {field} }}")).read(record).expect_err("refused");
+        let error = Fixture::new(&format!("message M {{ {field} }}")).read(record).expect_err("refused");
         assert!(error.kind() == ErrorKind::Data && error.to_string().starts_with(expected), "{error}");
     }
 }
 
 #[test]
 fn a_oneof_is_not_written_with_two_values() {
-    let rig = Rig::new("message M { oneof o { int32 a = 1; int32 b = 2; } }");
+    let rig = Fixture::new("message M { oneof o { int32 a = 1; int32 b = 2; } }");
     let write = |b: Value| rig.write(&object([("o_0", object([("a", Value::Int32(0)), ("b", b)]))]));
     assert_eq!(write(Value::Null), Ok(vec![8, 0]));
     assert!(write(Value::Int32(1)).expect_err("refused").to_string().contains("the oneof o_0 has several values"));
 }
 
 #[test]
-fn a_struct_has_its_fields_as_they_are_declared_whatever_else_the_schema_has() {
-    let rig = Rig::new(
+fn struct_fields_keep_their_declaration_order() {
+    let rig = Fixture::new(
         "message M { optional int32 z = 19000; optional E E = 1; oneof o { int32 y = 3; int32 x = 2; } enum E { A = 0; } }
          message Unused { optional Missing m = 1; }",
     );
@@ -149,7 +149,7 @@ fn values_and_json_agree_on_any_order_of_fields() {
     let text = "syntax = 'proto3'; message M { sint32 a = 1; repeated uint32 b = 2; N c = 3; oneof o { N d = 4; bool e = 5; } }
         message N { optional int32 x = 1; repeated int32 y = 2; map<int32, int32> z = 3; }";
     let parsed = ottla_schema::parse(SchemaType::Protobuf, text, &[], Strictness::New).expect("a schema");
-    let (rig, codec) = (Rig::new(text), parsed.codec(&CodecOptions { plain_json: true, ..CodecOptions::default() }).expect("a codec"));
+    let (rig, codec) = (Fixture::new(text), parsed.codec(&CodecOptions { plain_json: true, ..CodecOptions::default() }).expect("a codec"));
     let fields: Vec<&[u8]> = vec![
         b"\x08\0",
         b"\x08\x83\x80\x80\x80\x10",

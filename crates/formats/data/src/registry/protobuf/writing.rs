@@ -5,7 +5,7 @@ use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Raw, Sc
 
 use super::EPOCH;
 use super::types::{Mapping, Message, Node, Shape, Slot, unknown_prefix};
-use crate::registry::model::{Tell, aligned, misfit, to_bytes, to_integer, to_real};
+use crate::registry::model::{WarnFn, align_fields, type_mismatch, to_bytes, to_integer, to_real};
 use crate::registry::options::Options;
 use crate::{ConnectError, Logical, Result, Schema, Struct, Value};
 
@@ -15,7 +15,7 @@ const GROUP_ADVICE: &str = "register the text of the original .proto file, and w
 pub(super) struct Writer<'a> {
     pub(super) types: &'a Types,
     pub(super) options: Options,
-    pub(super) tell: Tell<'a>,
+    pub(super) tell: WarnFn<'a>,
 }
 
 impl Writer<'_> {
@@ -24,7 +24,7 @@ impl Writer<'_> {
         let declared = match kind {
             Kind::Scalar(scalar) => return self.scalar(node, scalar, value, out),
             Kind::Enum(index) => {
-                return constant(&self.types.enums[index], value).map(|raw| raw.write(out)).ok_or_else(|| misfit(value, &node.schema));
+                return constant(&self.types.enums[index], value).map(|raw| raw.write(out)).ok_or_else(|| type_mismatch(value, &node.schema));
             }
             Kind::Message(index) => &self.types.messages[index],
         };
@@ -41,12 +41,12 @@ impl Writer<'_> {
     /// Writes fields in the order of their numbers, as Java does, so equal keys have equal bytes.
     fn fields(&self, schema: &Schema, message: &Message, declared: &MessageType, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         let mut given = vec![None; declared.members.len()];
-        for ((name, slot), own) in message.slots.iter().zip(aligned(value, schema, &message.slots, self.options)?) {
+        for ((name, slot), own) in message.slots.iter().zip(align_fields(value, schema, &message.slots, self.options)?) {
             match (slot, own.filter(|own| !own.is_null())) {
                 (_, None) => {}
                 (Slot::Member(index), own) => given[*index] = own,
                 (Slot::Oneof(indexes), Some(own)) => {
-                    let choices = indexes.values().zip(aligned(own, schema, indexes, self.options)?);
+                    let choices = indexes.values().zip(align_fields(own, schema, indexes, self.options)?);
                     let mut set = choices.filter(|(_, choice)| choice.is_some_and(|choice| !choice.is_null()));
                     if let Some((index, choice)) = set.next() {
                         given[*index] = choice;
@@ -93,11 +93,11 @@ impl Writer<'_> {
         match (scalar, value) {
             (Scalar::Bool, Value::Boolean(value)) => Raw::Varint((*value).into()).write(out),
             (Scalar::String, Value::String(text)) => Raw::Sized(text.as_bytes()).write(out),
-            (Scalar::Bool | Scalar::String, _) => return Err(misfit(value, schema)),
+            (Scalar::Bool | Scalar::String, _) => return Err(type_mismatch(value, schema)),
             (Scalar::Bytes, _) => Raw::Sized(&to_bytes(value, schema)?).write(out),
             (Scalar::Float, _) => Raw::Four((to_real(value, schema)? as f32).to_bits()).write(out),
             (Scalar::Double, _) => Raw::Eight(to_real(value, schema)?.to_bits()).write(out),
-            _ => scalar.integer(self.integer(node, scalar, value)?).ok_or_else(|| misfit(value, schema))?.write(out),
+            _ => scalar.integer(self.integer(node, scalar, value)?).ok_or_else(|| type_mismatch(value, schema))?.write(out),
         }
         Ok(())
     }
@@ -129,7 +129,7 @@ fn logical(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         }
         (Some(Logical::Date), _) => {
             let days = Some(to_integer(value, schema)?).filter(|days| days.abs() < 7_000_000);
-            let day = days.and_then(|days| EPOCH.checked_add(days.days()).ok()).ok_or_else(|| misfit(value, schema))?;
+            let day = days.and_then(|days| EPOCH.checked_add(days.days()).ok()).ok_or_else(|| type_mismatch(value, schema))?;
             well_known([day.year().into(), day.month().into(), day.day().into()].map(varint), out);
         }
         (Some(Logical::Time), _) => {
@@ -140,7 +140,7 @@ fn logical(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<()> {
             let ms = to_integer(value, schema)?;
             well_known([ms.div_euclid(1000), ms.rem_euclid(1000) * 1_000_000].map(varint), out);
         }
-        _ => return Err(misfit(value, schema)),
+        _ => return Err(type_mismatch(value, schema)),
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::{DateTimeFormatter, zone_part};
 use crate::time::field::Field;
-use crate::time::part::{Form, Part, compile_flat};
+use crate::time::part::{NumberStyle, Part, compile_flat};
 use crate::time::simple::ISO_8601;
 
 impl DateTimeFormatter {
@@ -24,8 +24,8 @@ fn part(letter: char, count: usize) -> Result<Part, String> {
         ('Z', 1 | 2) => return zone_part('x', count + 1),
         ('Z', _) => return Ok(Part::ZoneId),
         ('X', ..=3) => return Ok(Part::Offset { form: ISO_8601[count - 1], zero: "Z" }),
-        ('Y' | 'y', 2) => return Ok(Part::of_field(Field::Year, 2, Form::ShortYear)),
-        ('S', ..=9) => return Ok(Part::of_field(Field::Nano, count, Form::Fraction)),
+        ('Y' | 'y', 2) => return Ok(Part::of_field(Field::Year, 2, NumberStyle::ShortYear)),
+        ('S', ..=9) => return Ok(Part::of_field(Field::Nano, count, NumberStyle::Fraction)),
         ('Y', _) => Some(Field::YearOfEra),
         ('y', _) => Some(Field::Year),
         ('e' | 'u', _) => Some(Field::IsoWeekday),
@@ -33,5 +33,5 @@ fn part(letter: char, count: usize) -> Result<Part, String> {
         _ => Field::of_letter(letter),
     };
     let field = field.ok_or_else(|| format!("Illegal pattern character '{letter}'"))?;
-    Ok(Part::of_field(field, count, Form::Signed))
+    Ok(Part::of_field(field, count, NumberStyle::Signed))
 }

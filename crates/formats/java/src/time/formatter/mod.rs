@@ -6,9 +6,9 @@ mod parse;
 pub use parse::Parsed;
 
 use super::field::{Field, Style};
-use super::part::{Form, Number, Part};
+use super::part::{NumberStyle, Number, Part};
 use super::print::Temporal;
-use super::text::{OffsetForm, Token, tokens};
+use super::text::{OffsetFormat, Token, tokens};
 
 const MAX_NESTING: usize = 50;
 const MAX_PATTERN_BYTES: usize = 10_000;
@@ -74,17 +74,17 @@ fn part(letter: char, count: usize) -> Result<Part, String> {
     let number = |least, most, form| Part::Number(Number { field, least, most, form });
     let name = Part::Name(field, [Style::Short, Style::Long, Style::Narrow][count.clamp(3, 5) - 3]);
     Ok(match (letter, count) {
-        ('u' | 'y' | 'Y', 2) => number(2, 2, Form::ShortYear),
-        ('u' | 'y' | 'Y', 1 | 3) | ('g', ..=19) => number(count, 19, Form::Signed),
-        ('u' | 'y' | 'Y', ..=19) => number(count, 19, Form::Year),
+        ('u' | 'y' | 'Y', 2) => number(2, 2, NumberStyle::ShortYear),
+        ('u' | 'y' | 'Y', 1 | 3) | ('g', ..=19) => number(count, 19, NumberStyle::Signed),
+        ('u' | 'y' | 'Y', ..=19) => number(count, 19, NumberStyle::Year),
         ('G' | 'E', ..=5) | ('a', 1) | ('Q' | 'q' | 'M' | 'L' | 'e' | 'c', 3..=5) => name,
-        ('S', ..=9) => number(count, count, Form::Fraction),
-        ('n' | 'A' | 'N', ..=19) => number(count, 19, Form::Unsigned),
-        ('W' | 'e' | 'c', 1) => number(1, 1, Form::Unsigned),
-        ('w', 1) => number(1, 2, Form::Unsigned),
-        ('D', 2 | 3) => number(count, 3, Form::Unsigned),
-        (_, 1) => number(1, 19, Form::Signed),
-        (_, 2) if !"aFWc".contains(letter) => number(2, 2, Form::Unsigned),
+        ('S', ..=9) => number(count, count, NumberStyle::Fraction),
+        ('n' | 'A' | 'N', ..=19) => number(count, 19, NumberStyle::Unsigned),
+        ('W' | 'e' | 'c', 1) => number(1, 1, NumberStyle::Unsigned),
+        ('w', 1) => number(1, 2, NumberStyle::Unsigned),
+        ('D', 2 | 3) => number(count, 3, NumberStyle::Unsigned),
+        (_, 1) => number(1, 19, NumberStyle::Signed),
+        (_, 2) if !"aFWc".contains(letter) => number(2, 2, NumberStyle::Unsigned),
         _ => return Err(format!("Too many pattern letters: {letter}")),
     })
 }
@@ -93,13 +93,13 @@ fn zone_part(letter: char, count: usize) -> Result<Part, String> {
     Ok(match (letter, count) {
         ('V', 2) => Part::ZoneId,
         ('z', ..=4) => Part::ZoneName { is_long: count == 4 },
-        ('O', 1) => Part::GmtOffset(OffsetForm::new(":", 1, 3).unpadded()),
-        ('O' | 'Z', 4) => Part::GmtOffset(OffsetForm::ID),
+        ('O', 1) => Part::GmtOffset(OffsetFormat::new(":", 1, 3).unpadded()),
+        ('O' | 'Z', 4) => Part::GmtOffset(OffsetFormat::ID),
         ('Z', ..=3) => zone_part('x', 2)?,
         ('Z', 5) => zone_part('X', 5)?,
         ('X' | 'x', ..=5) => {
             let (separator, zero) = [("", "+00"), ("", "+0000"), (":", "+00:00"), ("", "+0000"), (":", "+00:00")][count - 1];
-            let form = OffsetForm::new(separator, count.min(2), if count > 3 { 3 } else { 2 });
+            let form = OffsetFormat::new(separator, count.min(2), if count > 3 { 3 } else { 2 });
             Part::Offset { form, zero: if letter == 'X' { "Z" } else { zero } }
         }
         _ => return Err(format!("Wrong number of pattern letters: {letter}")),

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use super::DateTimeFormatter;
 use crate::time::calendar::{Calendar, DAY_MS, epoch_day, last_sunday, month_length};
 use crate::time::field::{DAY_NANOS, Date, Field, JULIAN_DAY_OF_EPOCH};
-use crate::time::part::{Form, Number, Part};
-use crate::time::text::{OffsetForm, leading_digits, take};
+use crate::time::part::{NumberStyle, Number, Part};
+use crate::time::text::{OffsetFormat, leading_digits, take};
 use crate::time::zone::{MAX_OFFSET, ZoneId};
 
 /// The fields parsed from a date string.
@@ -196,34 +196,34 @@ impl Parsed {
 }
 
 fn read_number(number: &Number, following: &[Part], rest: &mut &str) -> Option<i64> {
-    let is_negative = matches!(number.form, Form::Signed | Form::Year) && take(rest, "-").is_some();
-    let has_plus = !is_negative && number.form == Form::Year && take(rest, "+").is_some();
+    let is_negative = matches!(number.form, NumberStyle::Signed | NumberStyle::Year) && take(rest, "-").is_some();
+    let has_plus = !is_negative && number.form == NumberStyle::Year && take(rest, "+").is_some();
     // Reserve digits for the fixed-width numbers that follow directly, as in `yyyyMMdd`.
     let fixed = |part: &Part| if let Part::Number(next) = part { (next.least == next.most).then_some(next.least) } else { None };
     let reserved: usize = following.iter().map_while(fixed).sum();
     let available = leading_digits(rest);
     let width = available.saturating_sub(reserved).clamp(number.least, number.most);
-    if available < width || number.form == Form::Year && !is_negative && has_plus != (width > number.least) {
+    if available < width || number.form == NumberStyle::Year && !is_negative && has_plus != (width > number.least) {
         return None;
     }
     let value: i64 = rest[..width].parse().ok()?;
     *rest = &rest[width..];
     Some(match number.form {
-        Form::ShortYear => 2000 + value,
-        Form::Fraction => value * 10_i64.pow(9 - width as u32),
+        NumberStyle::ShortYear => 2000 + value,
+        NumberStyle::Fraction => value * 10_i64.pow(9 - width as u32),
         _ if is_negative => -value,
         _ => value,
     })
 }
 
-fn read_offset(rest: &mut &str, form: OffsetForm) -> Option<i64> {
+fn read_offset(rest: &mut &str, form: OffsetFormat) -> Option<i64> {
     let mut after = *rest;
     form.read(&mut after).filter(|seconds| seconds.abs() <= MAX_OFFSET).inspect(|_| *rest = after)
 }
 
 fn read_zone(rest: &mut &str, by_name: bool) -> Option<ZoneId> {
     let prefix = ["UTC", "GMT", "UT"].into_iter().find(|prefix| take(rest, prefix).is_some());
-    if let Some(seconds) = read_offset(rest, OffsetForm::ID).or(prefix.map(|_| 0)) {
+    if let Some(seconds) = read_offset(rest, OffsetFormat::ID).or(prefix.map(|_| 0)) {
         return ZoneId::fixed(prefix.unwrap_or(""), seconds);
     }
     let word = rest.bytes().take(40).take_while(|byte| byte.is_ascii_alphanumeric() || b"/_+-".contains(byte)).count();

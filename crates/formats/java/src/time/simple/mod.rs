@@ -8,14 +8,14 @@ use jiff::Zoned;
 
 use super::calendar::Calendar;
 use super::field::Field;
-use super::part::{Form, Part, compile_flat};
+use super::part::{NumberStyle, Part, compile_flat};
 use super::print::Temporal;
-use super::text::OffsetForm;
+use super::text::OffsetFormat;
 use super::zone::ZoneId;
 
-const RFC_822: OffsetForm = OffsetForm::new("", 2, 2);
+const RFC_822: OffsetFormat = OffsetFormat::new("", 2, 2);
 /// The forms of `X`, `XX` and `XXX`.
-pub(super) const ISO_8601: [OffsetForm; 3] = [OffsetForm::new("", 1, 1), RFC_822, OffsetForm::new(":", 2, 2)];
+pub(super) const ISO_8601: [OffsetFormat; 3] = [OffsetFormat::new("", 1, 1), RFC_822, OffsetFormat::new(":", 2, 2)];
 
 #[derive(Clone, Debug)]
 pub struct SimpleDateFormat(Vec<Part>);
@@ -52,5 +52,5 @@ fn part(letter: char, count: usize) -> Result<Part, String> {
         _ => Field::of_letter(letter).ok_or_else(|| format!("Illegal pattern character '{letter}'"))?,
     };
     let is_short_year = matches!((letter, count), ('y' | 'Y', 2));
-    Ok(Part::of_field(field, count, if is_short_year { Form::SignedShortYear } else { Form::Signed }))
+    Ok(Part::of_field(field, count, if is_short_year { NumberStyle::SignedShortYear } else { NumberStyle::Signed }))
 }

@@ -5,7 +5,7 @@ use crate::string::digit;
 use crate::time::calendar::{CUTOVER, Calendar, DAY_MS, civil, epoch_day, last_sunday};
 use crate::time::field::{Field, Style};
 use crate::time::part::{Number, Part};
-use crate::time::text::{OffsetForm, take};
+use crate::time::text::{OffsetFormat, take};
 use crate::time::zone::read_named_offset;
 
 impl SimpleDateFormat {
@@ -80,7 +80,7 @@ impl Fields {
     }
 
     /// Returns the combined position of two fields that apply only if both are present.
-    fn place_of_both(&self, one: Field, other: Field) -> usize {
+    fn joint_position(&self, one: Field, other: Field) -> usize {
         let (one, other) = (self.place(one), self.place(other));
         if one.min(other) == 0 { 0 } else { one.max(other) }
     }
@@ -90,7 +90,7 @@ impl Fields {
     }
 
     fn time(&self, added_years: i64) -> Option<i64> {
-        let is_of_day = self.place(Field::Hour) > self.place_of_both(Field::HourOfHalfDay, Field::HalfDay);
+        let is_of_day = self.place(Field::Hour) > self.joint_position(Field::HourOfHalfDay, Field::HalfDay);
         let hour = if is_of_day { self.or(Field::Hour, 0) } else { self.or(Field::HourOfHalfDay, 0) + 12 * self.or(Field::HalfDay, 0) };
         let time = ((hour * 60 + self.or(Field::Minute, 0)) * 60 + self.or(Field::Second, 0)) * 1000 + self.or(Field::Milli, 0);
         let days = if self.place(Field::WeekYear) > self.place(Field::YearOfEra) {
@@ -113,12 +113,12 @@ impl Fields {
     fn date(&self, added_years: i64, carried: i64) -> i64 {
         let year = self.or(Field::YearOfEra, 1970) + added_years;
         let year = if self.or(Field::Era, 1) == 0 { 1 - year } else { year };
-        let (month, deciding) = (self.or(Field::Month, 1), self.deciding());
-        let days_in = |calendar: Calendar| match deciding {
+        let (month, day_field) = (self.or(Field::Month, 1), self.day_field());
+        let days_in = |calendar: Calendar| match day_field {
             Field::Day => calendar.epoch_day(year, month, self.or(Field::Day, 1)),
             Field::DayOfYear => calendar.epoch_day(year, 1, self.or(Field::DayOfYear, 1)),
-            Field::WeekOfYear => self.in_week(calendar.first_week(year), deciding),
-            Field::WeekOfMonth => self.in_week(last_sunday(calendar.epoch_day(year, month, 1)), deciding),
+            Field::WeekOfYear => self.in_week(calendar.first_week(year), day_field),
+            Field::WeekOfMonth => self.in_week(last_sunday(calendar.epoch_day(year, month, 1)), day_field),
             _ => {
                 // The week -1 is the last of the month.
                 let week = self.or(Field::AlignedWeek, 1);
@@ -128,7 +128,7 @@ impl Fields {
             }
         };
         // Days and weeks of the year 1582 are counted from the Julian 1 January.
-        let first_gregorian_year = if matches!(deciding, Field::DayOfYear | Field::WeekOfYear) { 1583 } else { 1582 };
+        let first_gregorian_year = if matches!(day_field, Field::DayOfYear | Field::WeekOfYear) { 1583 } else { 1582 };
         let gregorian = days_in(Calendar::Iso);
         if year >= first_gregorian_year && gregorian + carried >= CUTOVER { gregorian } else { days_in(Calendar::Julian) }
     }
@@ -138,12 +138,12 @@ impl Fields {
     }
 
     /// Returns the field that determines the day. A week without a weekday is the last resort.
-    fn deciding(&self) -> Field {
+    fn day_field(&self) -> Field {
         let weeks = [Field::AlignedWeek, Field::WeekOfMonth, Field::WeekOfYear];
         let week = weeks.into_iter().filter(|week| self.place(*week) > 0).max_by_key(|week| self.place(*week));
         let day = if self.place(Field::DayOfYear) > self.place(Field::Day) { Field::DayOfYear } else { Field::Day };
         match week {
-            Some(week) if self.place(day) == 0 || self.place_of_both(week, Field::Weekday) > self.place(day) => week,
+            Some(week) if self.place(day) == 0 || self.joint_position(week, Field::Weekday) > self.place(day) => week,
             None if self.place(day) == 0 && self.place(Field::Weekday) > 0 => Field::AlignedWeek,
             _ => day,
         }
@@ -183,7 +183,7 @@ fn read_zone(rest: &mut &str) -> Option<i64> {
     RFC_822.read(rest).or_else(|| read_named_offset(rest))
 }
 
-fn read_iso_zone(rest: &mut &str, form: OffsetForm) -> Option<i64> {
+fn read_iso_zone(rest: &mut &str, form: OffsetFormat) -> Option<i64> {
     *rest = rest.trim_start_matches([' ', '\t']);
     let Some(after) = rest.strip_prefix('Z') else { return form.read(rest) };
     *rest = after;

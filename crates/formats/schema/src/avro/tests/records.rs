@@ -69,7 +69,7 @@ fn a_value_has_one_binary_form_and_two_in_json() {
 }
 
 #[test]
-fn bytes_at_the_top_have_no_length_and_a_union_there_has_no_name() {
+fn top_level_bytes_omit_the_length_and_unions_the_branch_name() {
     assert_eq!(encode(&*codec("'bytes'", false), "'ab'").unwrap(), b"ab");
     assert_eq!(decode(&*codec("'bytes'", false), b"ab").unwrap(), "\"ab\"");
     assert_eq!(decode(&*codec("['null','int']", false), b"\x02\x02").unwrap(), "1");
@@ -91,7 +91,7 @@ fn a_missing_field_takes_its_default_and_an_unknown_one_is_refused() {
 }
 
 #[test]
-fn a_value_that_would_change_is_refused() {
+fn lossy_encoding_is_rejected() {
     for (field_type, value) in [
         ("'int'", "2147483648"),
         ("'long'", "1.5"),
@@ -131,7 +131,7 @@ fn a_big_decimal_takes_its_encoded_bytes() {
 }
 
 #[test]
-fn a_number_in_quotes_is_that_decimal_unless_a_branch_takes_the_string() {
+fn a_quoted_number_is_a_decimal_unless_a_branch_accepts_strings() {
     let again = |field_type: &str, value: &str| {
         let codec = codec(field_type, true);
         decode(&*codec, &encode(&*codec, value).unwrap()).unwrap()

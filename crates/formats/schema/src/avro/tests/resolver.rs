@@ -6,12 +6,12 @@ use proptest::prelude::*;
 
 use super::{record, schema};
 use crate::CodecOptions;
-use crate::avro::{Resolver, Surplus, types_of};
+use crate::avro::{Resolver, ExtraFields, types_of};
 use crate::compatibility::Policy;
 
 fn resolver(writer: &str, reader: &str) -> Resolver {
     let [writer, reader] = [writer, reader].map(|text| Arc::clone(types_of(&*schema(text)).unwrap()));
-    Resolver::new(&writer, &reader, Surplus::Drop)
+    Resolver::new(&writer, &reader, ExtraFields::Drop)
 }
 
 fn resolved(writer: &str, reader: &str, data: &[u8]) -> Result<Vec<u8>, String> {
@@ -31,7 +31,7 @@ fn fields_are_matched_by_name_or_alias_and_get_their_defaults() {
 }
 
 #[test]
-fn what_the_registry_calls_compatible_is_read() {
+fn records_of_compatible_schemas_are_readable() {
     let [a, b] = ["a", "b"].map(|name| format!("{{'name':'{name}','type':'int'}}"));
     for (writer, reader, expected) in [
         (record("R", &a), record("R", &format!("{{'name':'b','type':'long','aliases':['a']}},{a}")), [8, 8]),
@@ -51,7 +51,7 @@ fn a_union_tells_records_of_one_shape_apart() {
 }
 
 #[test]
-fn the_default_of_a_union_takes_the_first_branch_that_it_suits() {
+fn a_union_default_uses_the_first_matching_branch() {
     let [number, text] = [("A", "int"), ("B", "string")].map(|(name, of)| record(name, &format!("{{'name':'x','type':'{of}'}}")));
     let reader = record("R", &format!("{{'name':'v','type':[{number},{text}],'default':{{'x':''}}}}"));
     let mut encoded = Vec::new();
@@ -60,7 +60,7 @@ fn the_default_of_a_union_takes_the_first_branch_that_it_suits() {
 }
 
 #[test]
-fn a_short_default_of_a_fixed_type_is_filled_up_if_it_is_zero() {
+fn a_short_zero_default_of_a_fixed_type_is_padded() {
     let filled = |default: &str| {
         let reader = record("R", &format!("{{'name':'v','type':{{'type':'fixed','name':'F','size':3}},'default':'{default}'}}"));
         resolved(&record("R", ""), &reader, &[]).ok()
@@ -73,7 +73,7 @@ fn a_decimal_is_not_read_with_another_scale() {
     let [cents, mills] = [2, 3].map(|scale| format!("{{'type':'bytes','logicalType':'decimal','precision':9,'scale':{scale}}}"));
     assert_eq!(resolved(&cents, &format!("['null',{cents}]"), &[2, 7]).unwrap(), [2, 2, 7]);
     assert_eq!(resolved(&cents, &mills, &[2, 7]).unwrap_err(), "a decimal with the scale 2 cannot be read with the scale 3");
-    assert!(!resolver(&cents, &mills).changes_nothing());
+    assert!(!resolver(&cents, &mills).is_identity());
 }
 
 #[test]
@@ -89,11 +89,11 @@ fn an_unknown_symbol_becomes_the_default() {
     let writer = "{'type':'enum','name':'E','symbols':['A','B']}";
     let reader = "{'type':'enum','name':'E','symbols':['B','OTHER'],'default':'OTHER'}";
     assert_eq!([[0], [2]].map(|data| resolved(writer, reader, &data).unwrap()), [[2], [0]]);
-    assert_eq!([reader, &writer.replace('}', ",'doc':'d'}")].map(|reader| resolver(writer, reader).changes_nothing()), [false, true]);
+    assert_eq!([reader, &writer.replace('}', ",'doc':'d'}")].map(|reader| resolver(writer, reader).is_identity()), [false, true]);
 }
 
 #[test]
-fn only_what_the_reader_takes_for_a_string_must_be_utf8() {
+fn only_values_read_as_strings_must_be_utf8() {
     let [string, bytes] = ["string", "bytes"].map(|of| record("R", &format!("{{'name':'v','type':'{of}'}}")));
     assert_eq!(resolved(&bytes, &string, b"\x02\xff").unwrap_err(), "R.v: the string is not UTF-8 at its byte 0");
     assert_eq!(resolved(&string, &bytes, b"\x02\xff").unwrap(), b"\x02\xff");
@@ -114,7 +114,7 @@ fn a_few_bytes_cannot_claim_much_memory_or_stack() {
 
 proptest! {
     #[test]
-    fn what_is_written_is_valid_for_the_reader(data in prop::collection::vec(prop_oneof![8 => 0..5u8, 1 => any::<u8>()], 0..40)) {
+    fn resolved_output_is_valid_for_the_reader_schema(data in prop::collection::vec(prop_oneof![8 => 0..5u8, 1 => any::<u8>()], 0..40)) {
         let writer = record("R", "{'name':'a','type':{'type':'map','values':'int'}},{'name':'b','type':['null','R','bytes']}");
         let reader = record(
             "R",

@@ -56,7 +56,7 @@ fn json_is_read_and_printed_as_jackson_does() {
 }
 
 #[test]
-fn a_refusal_names_the_place() {
+fn a_parse_error_reports_its_location() {
     for (fields, expected) in [
         ("{'name':'a','type':{'type':'array','items':['X']}}", "\"R.a\": Undefined schema: X "),
         ("{'name':'a','type':['int','int']}", "\"R.a\": the union has the type \"int\" twice"),
@@ -72,7 +72,7 @@ fn a_refusal_names_the_place() {
 }
 
 #[test]
-fn a_stored_schema_may_break_rules_that_a_new_one_keeps() {
+fn stored_schemas_are_validated_less_strictly_than_new_ones() {
     for text in [record("my-shop.R", ""), record("Größe", ""), record("R", "{'name':'a','type':'int','default':null}")] {
         assert!(try_parse(&text, Strictness::Stored).is_ok() && try_parse(&text, Strictness::New).is_err(), "{text}");
     }
@@ -89,7 +89,7 @@ fn types_nest_up_to_the_limit() {
 }
 
 #[test]
-fn a_name_has_a_limit() {
+fn name_length_is_limited() {
     for length in [AVRO_NAME_BYTES, AVRO_NAME_BYTES + 1] {
         let name = "n".repeat(length);
         for text in [
@@ -133,7 +133,7 @@ proptest! {
 }
 
 #[test]
-fn an_outline_has_the_names_that_a_text_defines_and_lacks() {
+fn an_outline_lists_defined_and_unresolved_names() {
     let twice = record("In", "{'name':'money','type':'Money'}");
     let fields = format!("{{'name':'a','type':{twice}}},{{'name':'b','type':{twice}}},{{'name':'c','type':['R','b.Id','Money']}}");
     let outline = crate::avro::outline(&json(&format!("/* a comment */ {}", record("a.R", &fields))));

@@ -9,7 +9,7 @@ use crate::excerpt::excerpt;
 use crate::json::assertions;
 use crate::json::graph::{Additional, Graph, NodeId, Rules, Shape};
 use crate::json::pattern::{states, with_ascii_classes, with_posix_classes};
-use crate::json::report::{Change, Harm, Outcome, Step};
+use crate::json::report::{Change, Breakage, Outcome, Step};
 use crate::limits;
 use crate::model::SchemaError;
 
@@ -18,7 +18,7 @@ const COMPILE_STEPS: usize = 1_000;
 const MATCH_STEPS: usize = 100;
 
 /// The keywords and change kinds for additional properties or additional items.
-struct Content {
+struct ContentModel {
     additional: &'static str,
     unevaluated: &'static str,
     /// For each of the two keywords: allowed, forbidden, narrowed and extended.
@@ -33,7 +33,7 @@ struct Content {
 
 macro_rules! content {
     ($keyword:literal, $one:literal, $many:literal) => {
-        Content {
+        ContentModel {
             additional: concat!("additional", $keyword),
             unevaluated: concat!("unevaluated", $keyword),
             additional_kinds: content!("ADDITIONAL_", $many),
@@ -57,17 +57,17 @@ macro_rules! content {
     };
 }
 
-static PROPERTIES: Content = content!("Properties", "PROPERTY", "PROPERTIES");
-static ITEMS: Content = content!("Items", "ITEM", "ITEMS");
+static PROPERTIES: ContentModel = content!("Properties", "PROPERTY", "PROPERTIES");
+static ITEMS: ContentModel = content!("Items", "ITEM", "ITEMS");
 
 impl<'a> Comparison<'a> {
     pub(super) fn objects(&mut self, out: &mut Outcome<'a>, old: &'a Rules, new: &'a Rules) -> Result<(), SchemaError> {
         for name in self.names(&old.properties, None)? {
             let Some(&property) = new.properties.get(name) else { continue };
             let (kind, harm) = match (old.required.contains(name), new.required.contains(name)) {
-                (true, false) => ("REQUIRED_ATTRIBUTE_REMOVED", Harm::None),
-                (false, true) if self.new.nodes[property].default.is_some() => ("REQUIRED_ATTRIBUTE_WITH_DEFAULT_ADDED", Harm::None),
-                (false, true) => ("REQUIRED_ATTRIBUTE_ADDED", Harm::KeywordAdded),
+                (true, false) => ("REQUIRED_ATTRIBUTE_REMOVED", Breakage::None),
+                (false, true) if self.new.nodes[property].default.is_some() => ("REQUIRED_ATTRIBUTE_WITH_DEFAULT_ADDED", Breakage::None),
+                (false, true) => ("REQUIRED_ATTRIBUTE_ADDED", Breakage::KeywordAdded),
                 _ => continue,
             };
             self.note(out, Step::Name("required", name), kind, harm);
@@ -92,8 +92,8 @@ impl<'a> Comparison<'a> {
             let step = Step::Name("dependencies", name);
             match (old.dependent_schemas.get(name), new.dependent_schemas.get(name)) {
                 (Some(&old), Some(&new)) => _ = self.descend(out, step, old, new)?,
-                (Some(_), None) => self.note(out, step, "DEPENDENCY_SCHEMA_REMOVED", Harm::None),
-                (None, _) => self.note(out, step, "DEPENDENCY_SCHEMA_ADDED", Harm::KeywordAdded),
+                (Some(_), None) => self.note(out, step, "DEPENDENCY_SCHEMA_REMOVED", Breakage::None),
+                (None, _) => self.note(out, step, "DEPENDENCY_SCHEMA_ADDED", Breakage::KeywordAdded),
             }
         }
         self.unlisted(out, old, new, &PROPERTIES)
@@ -112,8 +112,8 @@ impl<'a> Comparison<'a> {
         let step = Step::Keyword("items");
         match (old.items, new.items) {
             (Some(old), Some(new)) => _ = self.descend(out, step, old, new)?,
-            (Some(_), None) => self.note(out, step, "SCHEMA_REMOVED", Harm::None),
-            (None, Some(_)) => self.note(out, step, "SCHEMA_ADDED", Harm::ItemsConstrained),
+            (Some(_), None) => self.note(out, step, "SCHEMA_REMOVED", Breakage::None),
+            (None, Some(_)) => self.note(out, step, "SCHEMA_ADDED", Breakage::ItemsConstrained),
             (None, None) => {}
         }
         for index in 0..old.tuple.len().max(new.tuple.len()) {
@@ -163,15 +163,15 @@ impl<'a> Comparison<'a> {
         step: Step<'a>,
         old: NodeId,
         new: &'a Rules,
-        content: &Content,
+        content: &ContentModel,
     ) -> Result<(), SchemaError> {
         let [from_open, covered, uncovered, impossible, from_closed] = content.removed;
         let (kind, harm) = match self.rule_for(self.new, new, step)? {
-            Additional::Allowed => (from_open, Harm::None),
-            Additional::Matching(rule) if self.descend(out, step, old, rule)? => (covered, Harm::None),
-            Additional::Matching(_) => (uncovered, Harm::RemovedUncovered),
-            Additional::Forbidden if matches!(self.old.nodes[old].shape, Shape::Nothing) => (impossible, Harm::None),
-            Additional::Forbidden => (from_closed, Harm::RemovedFromClosed),
+            Additional::Allowed => (from_open, Breakage::None),
+            Additional::Matching(rule) if self.descend(out, step, old, rule)? => (covered, Breakage::None),
+            Additional::Matching(_) => (uncovered, Breakage::RemovedUncovered),
+            Additional::Forbidden if matches!(self.old.nodes[old].shape, Shape::Nothing) => (impossible, Breakage::None),
+            Additional::Forbidden => (from_closed, Breakage::RemovedFromClosed),
         };
         self.note(out, step, kind, harm);
         Ok(())
@@ -184,41 +184,41 @@ impl<'a> Comparison<'a> {
         id: NodeId,
         old: &'a Rules,
         new: &Rules,
-        content: &Content,
+        content: &ContentModel,
     ) -> Result<(), SchemaError> {
         let [empty, covered, uncovered] = content.added;
         let rule = self.rule_for(self.old, old, step)?;
         if let Additional::Matching(rule) = rule {
-            let (kind, harm) = if self.descend(out, step, rule, id)? { (covered, Harm::None) } else { (uncovered, Harm::AddedUncovered) };
+            let (kind, harm) = if self.descend(out, step, rule, id)? { (covered, Breakage::None) } else { (uncovered, Breakage::AddedUncovered) };
             self.note(out, step, kind, harm);
         }
         let node = &self.new.nodes[id];
         let is_required = if let Step::Name(_, name) = step { Some(new.required.contains(name)) } else { None };
         let (kind, harm) = match (rule, is_required, node.default.is_some()) {
-            (Additional::Allowed, ..) if matches!(node.shape, Shape::Anything) => (empty, Harm::None),
-            (Additional::Allowed, None, _) => ("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", Harm::AddedToOpen),
-            (Additional::Allowed, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Harm::AddedToOpen),
-            (Additional::Allowed, Some(true), true) => ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", Harm::AddedToOpen),
-            (Additional::Allowed, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Harm::AddedToOpen),
+            (Additional::Allowed, ..) if matches!(node.shape, Shape::Anything) => (empty, Breakage::None),
+            (Additional::Allowed, None, _) => ("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
+            (Additional::Allowed, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
+            (Additional::Allowed, Some(true), true) => ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
+            (Additional::Allowed, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
             (Additional::Matching(_), None, _) => return Ok(()),
-            (Additional::Forbidden, None, _) => ("ITEM_ADDED_TO_CLOSED_CONTENT_MODEL", Harm::None),
-            (_, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", Harm::None),
-            (_, Some(true), true) => ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_UNOPEN_CONTENT_MODEL", Harm::None),
-            (_, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", Harm::RequiredAdded),
+            (Additional::Forbidden, None, _) => ("ITEM_ADDED_TO_CLOSED_CONTENT_MODEL", Breakage::None),
+            (_, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", Breakage::None),
+            (_, Some(true), true) => ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_UNOPEN_CONTENT_MODEL", Breakage::None),
+            (_, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", Breakage::RequiredAdded),
         };
         self.note(out, step, kind, harm);
         Ok(())
     }
 
     /// Compares the rules for the properties or items that neither schema lists.
-    fn unlisted(&mut self, out: &mut Outcome<'a>, old: &Rules, new: &Rules, content: &Content) -> Result<(), SchemaError> {
+    fn unlisted(&mut self, out: &mut Outcome<'a>, old: &Rules, new: &Rules, content: &ContentModel) -> Result<(), SchemaError> {
         self.additional(out, content.additional, old.additional, new.additional, content.additional_kinds)?;
         let (old_rule, new_rule) = (unevaluated(self.old, old), unevaluated(self.new, new));
         let (step, [_, _, narrowed, extended]) = (Step::Keyword(content.unevaluated), content.unevaluated_kinds);
         match (old.unevaluated, new.unevaluated) {
             // For the registry, `true` differs from a missing keyword.
-            (None, Some(_)) if new_rule == Additional::Allowed => self.note(out, step, narrowed, Harm::Fewer),
-            (Some(_), None) if old_rule == Additional::Allowed => self.note(out, step, extended, Harm::None),
+            (None, Some(_)) if new_rule == Additional::Allowed => self.note(out, step, narrowed, Breakage::Fewer),
+            (Some(_), None) if old_rule == Additional::Allowed => self.note(out, step, extended, Breakage::None),
             _ => self.additional(out, content.unevaluated, old_rule, new_rule, content.unevaluated_kinds)?,
         }
         Ok(())
@@ -236,10 +236,10 @@ impl<'a> Comparison<'a> {
         match (old, new) {
             (Additional::Matching(old), Additional::Matching(new)) => _ = self.descend(out, step, old, new)?,
             _ if old == new => {}
-            (Additional::Forbidden, _) => self.note(out, step, allowed, Harm::None),
-            (_, Additional::Forbidden) => self.note(out, step, forbidden, Harm::KeywordAdded),
-            (Additional::Allowed, _) => self.note(out, step, narrowed, Harm::Fewer),
-            (Additional::Matching(_), _) => self.note(out, step, extended, Harm::None),
+            (Additional::Forbidden, _) => self.note(out, step, allowed, Breakage::None),
+            (_, Additional::Forbidden) => self.note(out, step, forbidden, Breakage::KeywordAdded),
+            (Additional::Allowed, _) => self.note(out, step, narrowed, Breakage::Fewer),
+            (Additional::Matching(_), _) => self.note(out, step, extended, Breakage::None),
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use ottla_wire::internal::SharedSort;
 use crate::compatibility::Policy;
 use crate::json::assertions;
 use crate::json::graph::{Combination, Criterion, Graph, Node, NodeId, Shape, Type};
-use crate::json::report::{Change, Finding, Harm, Outcome, Report, Step};
+use crate::json::report::{Change, Finding, Breakage, Outcome, Report, Step};
 use crate::limits;
 use crate::model::SchemaError;
 
@@ -41,7 +41,7 @@ pub(super) fn compare<'a>(old: &'a Graph, new: &'a Graph, policy: Policy) -> Res
         let root = run.pair(old.root, new.root)?;
         while let Some((is_reversed, old, new)) = run.postponed.pop() {
             run.reverse_if(is_reversed);
-            run.remembered(old, new)?;
+            run.memoized(old, new)?;
             run.reverse_if(is_reversed);
         }
         let before = run.broken.len();
@@ -88,7 +88,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn note(&self, out: &mut Outcome<'a>, step: Step<'a>, kind: &'static str, harm: Harm) {
+    fn note(&self, out: &mut Outcome<'a>, step: Step<'a>, kind: &'static str, harm: Breakage) {
         out.breaks |= Change(kind, harm).breaks(self.policy);
         out.findings.push((step, Finding::Change(Change(kind, harm))));
     }
@@ -118,11 +118,11 @@ impl<'a> Comparison<'a> {
         let target = |graph: &Graph, id: NodeId| if let Shape::Reference(target) = graph.nodes[id].shape { Some(target) } else { None };
         match (target(self.old, old), target(self.new, new)) {
             (None, None) if self.depth < limits::DEPTH => self.outcome(old, new),
-            (old_target, new_target) => self.remembered(old_target.unwrap_or(old), new_target.unwrap_or(new)),
+            (old_target, new_target) => self.memoized(old_target.unwrap_or(old), new_target.unwrap_or(new)),
         }
     }
 
-    fn remembered(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
+    fn memoized(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
         let pair = (self.is_reversed, old, new);
         match self.known.get(&pair) {
             Some(Some(id)) => return Ok(*id),
@@ -169,7 +169,7 @@ impl<'a> Comparison<'a> {
             if let Some(id) = self.attempt(old, new)? {
                 self.include(out, Step::Here, id);
                 if !combination.is_single {
-                    self.note(out, Step::Here, kind, Harm::None);
+                    self.note(out, Step::Here, kind, Breakage::None);
                 }
                 return Ok(true);
             }
@@ -186,7 +186,7 @@ impl<'a> Comparison<'a> {
             // Kafka Connect has written its decimals both as strings and as numbers.
             let are_bytes = old.is_connect_bytes && new.is_connect_bytes;
             if !(matches!(old.shape, Shape::Nothing) || matches!(new.shape, Shape::Anything) || are_bytes) {
-                self.note(out, Step::Here, "TYPE_CHANGED", Harm::TypeChanged);
+                self.note(out, Step::Here, "TYPE_CHANGED", Breakage::TypeChanged);
             }
             return Ok(());
         }
@@ -196,7 +196,7 @@ impl<'a> Comparison<'a> {
             (old.description != new.description, "DESCRIPTION_CHANGED"),
             (old.default != new.default, "DEFAULT_CHANGED"),
         ];
-        annotations.iter().filter(|(differs, _)| *differs).for_each(|(_, kind)| self.note(out, Step::Here, kind, Harm::None));
+        annotations.iter().filter(|(differs, _)| *differs).for_each(|(_, kind)| self.note(out, Step::Here, kind, Breakage::None));
         match (&old.shape, &new.shape) {
             (Shape::Typed(of, old), Shape::Typed(_, new)) => {
                 match of {
@@ -207,7 +207,7 @@ impl<'a> Comparison<'a> {
                 assertions::changes(old, new).into_iter().for_each(|(step, Change(kind, harm))| self.note(out, step, kind, harm));
             }
             (Shape::Const(old), Shape::Const(new)) if old != new => {
-                self.note(out, Step::Keyword("const"), "ENUM_ARRAY_CHANGED", Harm::TypeChanged);
+                self.note(out, Step::Keyword("const"), "ENUM_ARRAY_CHANGED", Breakage::TypeChanged);
             }
             (Shape::Enum(old), Shape::Enum(new)) => {
                 self.spend((old.len() + new.len()) / 32)?;
@@ -219,7 +219,7 @@ impl<'a> Comparison<'a> {
                 self.reverse_if(true);
                 let excludes_less = self.attempt(*new, *old)?.is_some();
                 self.reverse_if(true);
-                let (kind, harm) = if excludes_less { ("NOT_TYPE_NARROWED", Harm::None) } else { ("NOT_TYPE_EXTENDED", Harm::More) };
+                let (kind, harm) = if excludes_less { ("NOT_TYPE_NARROWED", Breakage::None) } else { ("NOT_TYPE_EXTENDED", Breakage::More) };
                 self.note(out, Step::Keyword("not"), kind, harm);
             }
             (Shape::Combined(old), Shape::Combined(new)) => self.combinations(out, old, new)?,
@@ -234,23 +234,23 @@ impl<'a> Comparison<'a> {
                 || (old.is_single && (new.is_single || new.criterion == Criterion::One))
                 || (new.is_single && old.criterion == Criterion::All);
             if !is_wider {
-                self.note(out, Step::Here, "COMBINED_TYPE_CHANGED", Harm::TypeChanged);
+                self.note(out, Step::Here, "COMBINED_TYPE_CHANGED", Breakage::TypeChanged);
                 return Ok(());
             }
-            self.note(out, Step::Here, "COMBINED_TYPE_EXTENDED", Harm::None);
+            self.note(out, Step::Here, "COMBINED_TYPE_EXTENDED", Breakage::None);
         }
         let (old_count, new_count) = (old.members.len(), new.members.len());
         match (old.criterion, new.criterion) {
             _ if old_count == new_count => {}
-            (_, Criterion::All) if old_count < new_count => self.note(out, Step::Here, "PRODUCT_TYPE_EXTENDED", Harm::More),
-            _ if old_count < new_count => self.note(out, Step::Here, "SUM_TYPE_EXTENDED", Harm::None),
-            (Criterion::All, _) => self.note(out, Step::Here, "PRODUCT_TYPE_NARROWED", Harm::None),
-            _ => self.note(out, Step::Here, "SUM_TYPE_NARROWED", Harm::Fewer),
+            (_, Criterion::All) if old_count < new_count => self.note(out, Step::Here, "PRODUCT_TYPE_EXTENDED", Breakage::More),
+            _ if old_count < new_count => self.note(out, Step::Here, "SUM_TYPE_EXTENDED", Breakage::None),
+            (Criterion::All, _) => self.note(out, Step::Here, "PRODUCT_TYPE_NARROWED", Breakage::None),
+            _ => self.note(out, Step::Here, "SUM_TYPE_NARROWED", Breakage::Fewer),
         }
         let matched = self.match_members(old, new)?;
         matched.iter().for_each(|(index, id)| self.include(out, Step::Index(old.criterion.keyword(), *index), *id));
         if matched.len() < old_count.min(new_count) {
-            self.note(out, Step::Here, "COMBINED_TYPE_SUBSCHEMAS_CHANGED", Harm::TypeChanged);
+            self.note(out, Step::Here, "COMBINED_TYPE_SUBSCHEMAS_CHANGED", Breakage::TypeChanged);
         }
         Ok(())
     }

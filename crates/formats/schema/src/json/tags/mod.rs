@@ -17,18 +17,18 @@ use super::JsonSchema;
 use super::documents::{self, Documents};
 use super::text::Json;
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, Found, PROPERTY, concrete, listed, replace};
+use crate::tags::{Edit, Entity, TagCollector, PROPERTY, concrete, listed, replace};
 
 const DEFINITIONS: [&str; 2] = ["definitions", "$defs"];
 
 type Outcome<T = ()> = Result<T, SchemaError>;
 
-pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Outcome {
+pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Outcome {
     let root = documents::read(schema.canonical())?;
     let dependencies = documents::read_all(&concrete::<JsonSchema>(schema)?.dependencies)?;
     let documents = Documents::new(&root, &dependencies)?;
     let mut holders = HashSet::new();
-    note_holders(&root, &mut holders);
+    collect_tagged(&root, &mut holders);
     Walk {
         viewer: &Viewer::new(&documents),
         path: String::new(),
@@ -39,10 +39,10 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut Found) -> Outcome {
 }
 
 /// Collects the addresses of the values that contain tags. Returns whether `json` does.
-fn note_holders(json: &Json, holders: &mut HashSet<usize>) -> bool {
+fn collect_tagged(json: &Json, holders: &mut HashSet<usize>) -> bool {
     let holding = match json {
-        Json::Array(items) => items.iter().filter(|item| note_holders(item, holders)).count(),
-        Json::Object(members) => members.iter().filter(|(name, member)| note_holders(member, holders) || *name == PROPERTY).count(),
+        Json::Array(items) => items.iter().filter(|item| collect_tagged(item, holders)).count(),
+        Json::Object(members) => members.iter().filter(|(name, member)| collect_tagged(member, holders) || *name == PROPERTY).count(),
         _ => 0,
     };
     holding > 0 && holders.insert(json.address())

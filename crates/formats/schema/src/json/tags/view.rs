@@ -18,7 +18,7 @@ pub(super) const BRANCHES: [&str; 3] = ["if", "then", "else"];
 /// The bytes of a path or a name that count as one step.
 const STEP_BYTES: usize = 256;
 /// The maximum length of a `$ref` chain followed when sorting. References can form cycles.
-const REFERENCES: usize = 2;
+const MAX_REF_DEPTH: usize = 2;
 
 type Outcome<T> = Result<T, SchemaError>;
 
@@ -50,7 +50,7 @@ pub(super) enum Shape<'a> {
 
 /// The sort key of a combination's member. The fields are in order of precedence.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank<'a> {
+struct SortKey<'a> {
     kind: &'static str,
     /// The title, the description and the default.
     annotations: [Option<Cow<'a, str>>; 3],
@@ -58,7 +58,7 @@ struct Rank<'a> {
     /// Sets of names or values, each after its size.
     sets: Vec<(usize, Vec<Cow<'a, str>>)>,
     inner_count: usize,
-    inner: Vec<Rank<'a>>,
+    inner: Vec<SortKey<'a>>,
 }
 
 pub(super) struct Viewer<'a> {
@@ -117,13 +117,13 @@ impl<'a> Viewer<'a> {
     /// Sorts a combination's members in the order in which Confluent numbers them.
     pub(super) fn sorted(&self, members: Vec<View<'a>>) -> Outcome<Vec<View<'a>>> {
         let mut ranked =
-            members.into_iter().map(|member| Ok((self.rank(member.clone(), REFERENCES)?, member))).collect::<Outcome<Vec<_>>>()?;
+            members.into_iter().map(|member| Ok((self.rank(member.clone(), MAX_REF_DEPTH)?, member))).collect::<Outcome<Vec<_>>>()?;
         ranked.shared_sort_by(|one, other| one.0.cmp(&other.0));
         Ok(ranked.into_iter().map(|(_, member)| member).collect())
     }
 
-    fn rank(&self, view: View<'a>, references: usize) -> Outcome<Rank<'a>> {
-        let (json, mut rank) = (view.json, Rank::default());
+    fn rank(&self, view: View<'a>, references: usize) -> Outcome<SortKey<'a>> {
+        let (json, mut rank) = (view.json, SortKey::default());
         for (annotation, keyword) in rank.annotations.iter_mut().zip(["title", "description", "default"]).filter(|_| view.is_whole) {
             *annotation = json.get(keyword).map(|value| self.text(value)).transpose()?;
         }

@@ -21,12 +21,12 @@ use crate::protobuf::wire::Raw;
 /// The maximum size of a default, which the JSON can repeat for every two bytes of a record.
 const DEFAULT_BYTES: usize = 4_096;
 
-type Built<T = ()> = Result<T, SchemaError>;
+type BuildResult<T = ()> = Result<T, SchemaError>;
 
 /// With `as_java`, JSON shows the fields and defaults that Confluent's tools show. Otherwise it shows
 /// all fields that are set, and the defaults of those without presence.
-pub(super) fn build(names: &Names<'_>, as_java: bool) -> Built<Types> {
-    let mut builder = Builder::new(names, if as_java { Purpose::JavaJson } else { Purpose::PlainJson });
+pub(super) fn build(names: &Names<'_>, as_java: bool) -> BuildResult<Types> {
+    let mut builder = Builder::new(names, if as_java { OutputFormat::JavaJson } else { OutputFormat::PlainJson });
     names.scopes().try_for_each(|scope| builder.declare(scope).map(drop))?;
     builder.define_declared()?;
     builder.add_extensions()?;
@@ -34,8 +34,8 @@ pub(super) fn build(names: &Names<'_>, as_java: bool) -> Built<Types> {
 }
 
 /// Builds the root message (at index 0) and the types it uses. Errors in other types are ignored.
-pub(in crate::protobuf) fn reachable_types(names: &Names<'_>, root: Scope) -> Built<Types> {
-    let mut builder = Builder::new(names, Purpose::Values);
+pub(in crate::protobuf) fn reachable_types(names: &Names<'_>, root: Scope) -> BuildResult<Types> {
+    let mut builder = Builder::new(names, OutputFormat::Values);
     builder.declare(root)?;
     builder.define_declared()?;
     Ok(builder.finish())
@@ -46,7 +46,7 @@ fn invalid(reason: String) -> SchemaError {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Purpose {
+enum OutputFormat {
     JavaJson,
     PlainJson,
     /// Connect values, which use neither JSON names nor declared defaults.
@@ -55,7 +55,7 @@ enum Purpose {
 
 /// The context in which fields are declared.
 #[derive(Clone, Copy)]
-struct Place {
+struct FieldScope {
     /// The index of the containing message.
     owner: usize,
     /// The scope in which field types are resolved.
@@ -66,7 +66,7 @@ struct Place {
 
 struct Builder<'a> {
     names: &'a Names<'a>,
-    purpose: Purpose,
+    purpose: OutputFormat,
     types: Types,
     kinds: HashMap<Scope, Kind>,
     /// The messages that have an index and no fields yet.
@@ -76,7 +76,7 @@ struct Builder<'a> {
 }
 
 impl<'a> Builder<'a> {
-    fn new(names: &'a Names<'a>, purpose: Purpose) -> Builder<'a> {
+    fn new(names: &'a Names<'a>, purpose: OutputFormat) -> Builder<'a> {
         Builder { names, purpose, types: Types::default(), kinds: HashMap::new(), undefined: VecDeque::new(), name_bytes: 0 }
     }
 
@@ -85,7 +85,7 @@ impl<'a> Builder<'a> {
         self.types
     }
 
-    fn count(&mut self, name_bytes: usize) -> Built {
+    fn count(&mut self, name_bytes: usize) -> BuildResult {
         self.name_bytes += name_bytes;
         if self.name_bytes > TOTAL_BYTES {
             return Err(SchemaError::TooLarge(format!("the full names of the types and fields have more than {TOTAL_BYTES} bytes")));
@@ -93,12 +93,12 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    fn counted(&mut self, full_name: String) -> Built<String> {
+    fn counted(&mut self, full_name: String) -> BuildResult<String> {
         self.count(full_name.len()).map(|()| full_name)
     }
 
     /// Gives a type its index, so that fields can name it before its own fields are known.
-    fn declare(&mut self, scope: Scope) -> Built<Option<Kind>> {
+    fn declare(&mut self, scope: Scope) -> BuildResult<Option<Kind>> {
         if let Some(&known) = self.kinds.get(&scope) {
             return Ok(Some(known));
         }
@@ -126,21 +126,21 @@ impl<'a> Builder<'a> {
         self.types.messages.len() - 1
     }
 
-    fn define_declared(&mut self) -> Built {
+    fn define_declared(&mut self) -> BuildResult {
         while let Some((index, scope, message)) = self.undefined.pop_front() {
             self.define(index, scope, message)?;
         }
         Ok(())
     }
 
-    fn define(&mut self, owner: usize, scope: Scope, message: &Message) -> Built {
-        let place = Place { owner, scope, features: self.names.node(scope).features, oneof: None };
+    fn define(&mut self, owner: usize, scope: Scope, message: &Message) -> BuildResult {
+        let place = FieldScope { owner, scope, features: self.names.node(scope).features, oneof: None };
         self.add_members(place, &message.fields, &message.groups)?;
         let mut oneofs = IndexSet::new();
         for oneof in message.oneofs.iter().filter(|oneof| !oneof.fields.is_empty() || !oneof.groups.is_empty()) {
             let (index, _) = oneofs.insert_full(oneof.name.clone());
             self.add_members(
-                Place { features: place.features.of_oneof(oneof), oneof: Some(index), ..place },
+                FieldScope { features: place.features.of_oneof(oneof), oneof: Some(index), ..place },
                 &oneof.fields,
                 &oneof.groups,
             )?;
@@ -150,7 +150,7 @@ impl<'a> Builder<'a> {
         check_members(&mut self.types.messages[owner], self.purpose, is_type)
     }
 
-    fn add_members(&mut self, place: Place, fields: &[Field], groups: &[Group]) -> Built {
+    fn add_members(&mut self, place: FieldScope, fields: &[Field], groups: &[Group]) -> BuildResult {
         for field in fields {
             let kind = self.kind(place, field)?;
             let member = self.member(place, field, kind)?;
@@ -158,22 +158,22 @@ impl<'a> Builder<'a> {
         }
         for group in groups {
             let kind = self.inner_message(place, &group.name, &group.fields, false)?;
-            let member = Member { is_hidden: self.purpose == Purpose::JavaJson, ..self.member(place, &group.as_field(), kind)? };
+            let member = Member { is_hidden: self.purpose == OutputFormat::JavaJson, ..self.member(place, &group.as_field(), kind)? };
             self.types.messages[place.owner].members.push(member);
         }
         Ok(())
     }
 
     /// Adds the message of a group or of a map's entries.
-    fn inner_message(&mut self, outer: Place, name: &str, fields: &[Field], is_map_entry: bool) -> Built<Kind> {
+    fn inner_message(&mut self, outer: FieldScope, name: &str, fields: &[Field], is_map_entry: bool) -> BuildResult<Kind> {
         let full_name = self.counted(format!("{}.{name}", self.types.messages[outer.owner].full_name))?;
         let owner = self.add_message(full_name, is_map_entry);
-        self.add_members(Place { owner, oneof: None, ..outer }, fields, &[])?;
+        self.add_members(FieldScope { owner, oneof: None, ..outer }, fields, &[])?;
         check_members(&mut self.types.messages[owner], self.purpose, |_| false)?;
         Ok(Kind::Message(owner))
     }
 
-    fn kind(&mut self, place: Place, field: &Field) -> Built<Kind> {
+    fn kind(&mut self, place: FieldScope, field: &Field) -> BuildResult<Kind> {
         if let Type::Map(key, value) = &field.kind
             && value.name().is_some()
         {
@@ -190,16 +190,16 @@ impl<'a> Builder<'a> {
         })
     }
 
-    fn member(&self, place: Place, field: &Field, kind: Kind) -> Built<Member> {
+    fn member(&self, place: FieldScope, field: &Field, kind: Kind) -> BuildResult<Member> {
         let (owner, features) = (&self.types.messages[place.owner], place.features.of_field(field));
-        let is_reserved = (19_000..20_000).contains(&field.number) && self.purpose != Purpose::Values;
+        let is_reserved = (19_000..20_000).contains(&field.number) && self.purpose != OutputFormat::Values;
         if !(1..=MAX_NUMBER).contains(&field.number) || is_reserved {
             return Err(invalid(format!("{}.{} has the invalid field number {}", owner.full_name, field.name, field.number)));
         }
         let is_list = field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..));
         let is_map = matches!(kind, Kind::Message(index) if is_list && self.types.messages[index].is_map_entry);
         let is_single_scalar = !is_list && !matches!(kind, Kind::Message(_));
-        let is_filled_by_java = self.purpose == Purpose::JavaJson && place.oneof.is_none() && !features.is_proto3;
+        let is_filled_by_java = self.purpose == OutputFormat::JavaJson && place.oneof.is_none() && !features.is_proto3;
         let may_hide_group = matches!(kind, Kind::Message(_)) && !features.lacks_groups && !features.is_delimited && !is_map;
         let mut params = Vec::new();
         for option in field.options.iter().filter(|option| option.name.contains("confluent.field_meta")) {
@@ -228,9 +228,9 @@ impl<'a> Builder<'a> {
         })
     }
 
-    fn default(&self, field: &Field, kind: Kind) -> Built<Vec<u8>> {
+    fn default(&self, field: &Field, kind: Kind) -> BuildResult<Vec<u8>> {
         let mut bytes = Vec::new();
-        let written = match (kind, field.default.as_deref().filter(|_| self.purpose != Purpose::Values)) {
+        let written = match (kind, field.default.as_deref().filter(|_| self.purpose != OutputFormat::Values)) {
             (_, Some(text)) if text.len() > DEFAULT_BYTES => {
                 return Err(SchemaError::TooLarge(format!("the default of {:?} has more than {DEFAULT_BYTES} bytes", field.name)));
             }
@@ -251,7 +251,7 @@ impl<'a> Builder<'a> {
 
     /// Gives each message the extensions of all files. One that is invalid, or whose number is not
     /// its own, is left out: most are options that no record has, and must not disable the schema.
-    fn add_extensions(&mut self) -> Built {
+    fn add_extensions(&mut self) -> BuildResult {
         let mut by_number: HashMap<(usize, u32), Vec<Member>> = HashMap::new();
         for scope in self.names.scopes() {
             if let Some((owner, member)) = self.extension(scope)? {
@@ -267,28 +267,28 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns the extension that a scope names, and the index of the message that it extends.
-    fn extension(&mut self, own: Scope) -> Built<Option<(usize, Member)>> {
+    fn extension(&mut self, own: Scope) -> BuildResult<Option<(usize, Member)>> {
         let (node, scope) = (self.names.node(own), self.names.outer(own));
         let Some(field) = node.extension else { return Ok(None) };
         let Some(Kind::Message(owner)) = self.names.find_type(scope, node.extendee).map(|found| self.kinds[&found]) else {
             return Ok(None);
         };
         self.count(self.types.messages[owner].full_name.len())?;
-        let place = Place { owner, scope, features: node.features, oneof: None };
+        let place = FieldScope { owner, scope, features: node.features, oneof: None };
         let Ok(member) = self.kind(place, field).and_then(|kind| self.member(place, field, kind)) else { return Ok(None) };
-        let is_hidden = self.purpose == Purpose::JavaJson;
+        let is_hidden = self.purpose == OutputFormat::JavaJson;
         Ok(Some((owner, Member { presence: Presence::Explicit, writes_default: true, is_hidden, shows_default: false, ..member })))
     }
 }
 
 /// Sorts a message's fields, and rejects duplicate numbers and names.
-fn check_members(message: &mut MessageType, purpose: Purpose, is_type: impl Fn(&str) -> bool) -> Built {
+fn check_members(message: &mut MessageType, purpose: OutputFormat, is_type: impl Fn(&str) -> bool) -> BuildResult {
     let MessageType { full_name, members, oneofs, .. } = message;
     members.shared_sort_by_key(|member| member.number);
     if let Some([first, second]) = members.windows(2).find(|pair| pair[0].number == pair[1].number) {
         return Err(invalid(format!("{full_name} uses the field number {} for both {} and {}", first.number, first.name, second.name)));
     }
-    if purpose == Purpose::Values {
+    if purpose == OutputFormat::Values {
         return Ok(());
     }
     separate_json_names(members);
@@ -329,7 +329,7 @@ fn index_members(message: &mut MessageType) {
     message.members = members;
 }
 
-fn enum_type(full_name: String, enumeration: &Enum, features: Features) -> Built<EnumType> {
+fn enum_type(full_name: String, enumeration: &Enum, features: Features) -> BuildResult<EnumType> {
     let (mut numbers, mut first_names) = (IndexMap::new(), HashMap::new());
     for (index, constant) in enumeration.constants.iter().enumerate() {
         if constant.name.is_empty() || numbers.insert(constant.name.clone(), constant.number).is_some() {

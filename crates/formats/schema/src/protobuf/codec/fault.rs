@@ -5,7 +5,7 @@ use crate::limits::DEPTH;
 use crate::model::CodecError;
 use crate::protobuf::wire::Malformed;
 
-pub(super) type Fit<T = ()> = Result<T, Fault>;
+pub(super) type CodecResult<T = ()> = Result<T, Fault>;
 
 impl Fault {
     pub(super) fn missing(field: &str) -> Fault {
@@ -24,6 +24,6 @@ impl From<Malformed> for Fault {
     }
 }
 
-pub(super) fn check_depth(depth: usize) -> Fit {
+pub(super) fn check_depth(depth: usize) -> CodecResult {
     if depth > DEPTH { Err(Fault::new(format!("the record nests more than {DEPTH} messages deep"))) } else { Ok(()) }
 }

@@ -9,7 +9,7 @@ use ottla_java::json::{Json as Tree, read};
 use prost::encoding::encode_key;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
-use super::fault::{Fit, check_depth};
+use super::fault::{CodecResult, check_depth};
 use super::groups;
 use super::json::{DIALECT, Json, Members, integer, with_double_quotes};
 use super::scalar::Scalar;
@@ -18,7 +18,7 @@ use crate::excerpt::excerpt;
 use crate::fault::Fault;
 use crate::protobuf::wire::Raw;
 
-pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut Vec<u8>) -> Fit {
+pub(super) fn write(types: &Types, message: &MessageType, json: &str, out: &mut Vec<u8>) -> CodecResult {
     let quoted;
     let json = match read(json, DIALECT) {
         Ok(json) => json,
@@ -38,7 +38,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn message(&mut self, message: &MessageType, json: Json<'_>, depth: usize) -> Fit {
+    fn message(&mut self, message: &MessageType, json: Json<'_>, depth: usize) -> CodecResult {
         check_depth(depth)?;
         let number = match message.well_known {
             None => return self.fields(message, json.members()?, depth),
@@ -58,7 +58,7 @@ impl Writer<'_> {
         self.field(message.standard(number)?, json, depth)
     }
 
-    fn fields(&mut self, message: &MessageType, members: Members<'_>, depth: usize) -> Fit {
+    fn fields(&mut self, message: &MessageType, members: Members<'_>, depth: usize) -> CodecResult {
         let given = self.given(message, members)?;
         for &(index, json) in &given {
             let member = &message.members[index];
@@ -71,7 +71,7 @@ impl Writer<'_> {
     }
 
     /// Returns the indexes of the fields that an object sets, in order and with their values.
-    fn given<'j>(&self, message: &MessageType, members: Members<'j>) -> Fit<Vec<(usize, Json<'j>)>> {
+    fn given<'j>(&self, message: &MessageType, members: Members<'j>) -> CodecResult<Vec<(usize, Json<'j>)>> {
         let mut given = Vec::with_capacity(members.len());
         let mut oneofs = HashMap::new();
         for (key, json) in members {
@@ -105,7 +105,7 @@ impl Writer<'_> {
         }
     }
 
-    fn field(&mut self, member: &Member, json: Json<'_>, depth: usize) -> Fit {
+    fn field(&mut self, member: &Member, json: Json<'_>, depth: usize) -> CodecResult {
         let types = self.types;
         if let Some(entry) = types.map_entry(member) {
             for (key, json) in json.members()? {
@@ -124,7 +124,7 @@ impl Writer<'_> {
         })
     }
 
-    fn entry(&mut self, entry: &MessageType, key: &str, json: Json<'_>, depth: usize) -> Fit {
+    fn entry(&mut self, entry: &MessageType, key: &str, json: Json<'_>, depth: usize) -> CodecResult {
         let (key_kind, value) = (entry.standard(1)?.kind, entry.standard(2)?);
         encode_key(1, key_kind.wire_type(), self.out);
         self.text(key_kind, key).ok_or_else(|| Fault::new(format!("expected {} as the key", self.expected(key_kind))))?;
@@ -135,7 +135,7 @@ impl Writer<'_> {
     }
 
     /// Writes the content of a singular field, or of one item of a list.
-    fn value(&mut self, member: &Member, json: Json<'_>, depth: usize) -> Fit {
+    fn value(&mut self, member: &Member, json: Json<'_>, depth: usize) -> CodecResult {
         let types = self.types;
         match member.kind {
             Kind::Message(_) if member.was_group == WasGroup::Probably => Err(Fault::new(groups::refusal(groups::ADVICE))),
@@ -145,9 +145,9 @@ impl Writer<'_> {
     }
 
     /// Writes a scalar or an enum without a key.
-    fn scalar(&mut self, kind: Kind, json: Json<'_>) -> Fit {
+    fn scalar(&mut self, kind: Kind, json: Json<'_>) -> CodecResult {
         let text = if json.0.is_null() && self.takes_null(kind) { Some("0") } else { json.text() };
-        text.and_then(|text| self.text(kind, text)).ok_or_else(|| json.unlike(&self.expected(kind)))
+        text.and_then(|text| self.text(kind, text)).ok_or_else(|| json.type_error(&self.expected(kind)))
     }
 
     /// Parses a string as this type and writes it. Returns `None` if it is invalid.
@@ -189,31 +189,31 @@ impl Writer<'_> {
     }
 
     /// Writes a singular field of a well-known type.
-    fn part(&mut self, message: &MessageType, number: u32, scalar: Scalar, raw: Raw<'_>) -> Fit {
+    fn part(&mut self, message: &MessageType, number: u32, scalar: Scalar, raw: Raw<'_>) -> CodecResult {
         message.standard_scalar(number, scalar, false)?.write(self.out, |out| {
             raw.write(out);
             Ok(())
         })
     }
 
-    fn time(&mut self, message: &MessageType, json: Json<'_>) -> Fit {
-        let text = json.text().ok_or_else(|| json.unlike("a string"))?;
+    fn time(&mut self, message: &MessageType, json: Json<'_>) -> CodecResult {
+        let text = json.text().ok_or_else(|| json.type_error("a string"))?;
         let (seconds, nanos) = if message.well_known == Some(WellKnown::Timestamp) {
             // Without a UTC offset, the time is ambiguous.
             let has_offset = text.split_once('T').is_some_and(|(_, clock)| clock.contains(['Z', '+', '-']));
             let time = text.parse::<Timestamp>().ok().filter(|_| has_offset);
-            let time = check_timestamp(time.ok_or_else(|| json.unlike("a time such as \"2024-05-01T12:00:00Z\""))?)?;
+            let time = check_timestamp(time.ok_or_else(|| json.type_error("a time such as \"2024-05-01T12:00:00Z\""))?)?;
             (time.seconds, time.nanos)
         } else {
-            let span = check_duration(text.parse::<Duration>().map_err(|_| json.unlike("a duration such as \"1.5s\""))?)?;
+            let span = check_duration(text.parse::<Duration>().map_err(|_| json.type_error("a duration such as \"1.5s\""))?)?;
             (span.seconds, span.nanos)
         };
         self.part(message, 1, Scalar::Int64, Raw::Varint(seconds as u64))?;
         self.part(message, 2, Scalar::Int32, Raw::int32(nanos))
     }
 
-    fn field_mask(&mut self, message: &MessageType, json: Json<'_>) -> Fit {
-        let text = json.text().ok_or_else(|| json.unlike("a string"))?;
+    fn field_mask(&mut self, message: &MessageType, json: Json<'_>) -> CodecResult {
+        let text = json.text().ok_or_else(|| json.type_error("a string"))?;
         message.standard_scalar(1, Scalar::String, true)?;
         for path in text.split(',').filter(|path| !path.is_empty()) {
             Raw::Sized(snake_case(path).as_bytes()).write_field(1, self.out);
@@ -221,7 +221,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn any(&mut self, any: &MessageType, mut members: Members<'_>, depth: usize) -> Fit {
+    fn any(&mut self, any: &MessageType, mut members: Members<'_>, depth: usize) -> CodecResult {
         if members.is_empty() {
             return Ok(());
         }
@@ -230,7 +230,7 @@ impl Writer<'_> {
         let mut content = Vec::new();
         match members.iter().find(|(key, _)| *key == ANY_BYTES) {
             Some((_, json)) if members.len() == 1 => {
-                content = json.text().and_then(base64).ok_or_else(|| json.unlike("bytes in base64"))?;
+                content = json.text().and_then(base64).ok_or_else(|| json.type_error("bytes in base64"))?;
             }
             Some(_) => return Err(Fault::new(format!("an Any with {ANY_BYTES:?} has nothing else but \"@type\""))),
             None => Writer { types: self.types, out: &mut content }.content_of_any(url, members, depth)?,
@@ -239,7 +239,7 @@ impl Writer<'_> {
         self.part(any, 2, Scalar::Bytes, Raw::Sized(&content))
     }
 
-    fn content_of_any(&mut self, url: &str, members: Members<'_>, depth: usize) -> Fit {
+    fn content_of_any(&mut self, url: &str, members: Members<'_>, depth: usize) -> CodecResult {
         let types = self.types;
         let message = types.message_of_url(url)?;
         match (message.well_known, &members[..]) {

@@ -3,7 +3,7 @@
 use ottla_java::decimal;
 use ottla_java::json::{self, Dialect};
 
-use super::fault::Fit;
+use super::fault::CodecResult;
 use crate::excerpt::excerpt;
 use crate::fault::Fault;
 
@@ -47,17 +47,17 @@ pub(super) struct Json<'a>(pub(super) &'a json::Json<'a>);
 pub(super) type Members<'a> = Vec<(&'a str, Json<'a>)>;
 
 impl<'a> Json<'a> {
-    pub(super) fn unlike(self, expected: &str) -> Fault {
+    pub(super) fn type_error(self, expected: &str) -> Fault {
         Fault::new(format!("expected {expected} but found {}", excerpt(&self.0.to_string())))
     }
 
-    pub(super) fn members(self) -> Fit<Members<'a>> {
-        let members = self.0.members().ok_or_else(|| self.unlike("an object"))?;
+    pub(super) fn members(self) -> CodecResult<Members<'a>> {
+        let members = self.0.members().ok_or_else(|| self.type_error("an object"))?;
         Ok(members.keys().zip(members.values().map(Json)).collect())
     }
 
-    pub(super) fn items(self) -> Fit<&'a [json::Json<'a>]> {
-        if let json::Json::Array(items) = self.0 { Ok(items) } else { Err(self.unlike("an array")) }
+    pub(super) fn items(self) -> CodecResult<&'a [json::Json<'a>]> {
+        if let json::Json::Array(items) = self.0 { Ok(items) } else { Err(self.type_error("an array")) }
     }
 
     /// Returns the content of a string, or the text of a number or a boolean.

@@ -24,7 +24,7 @@ mod writing;
 
 pub(super) use self::builder::reachable_types;
 pub use self::occurrences::{Occurrences, Run};
-pub use self::scalar::{Plain, Scalar};
+pub use self::scalar::{ScalarValue, Scalar};
 pub use self::types::{EnumType, Kind, Member, MessageType, Types, WasGroup};
 pub use super::features::Presence;
 use super::names::Names;
@@ -34,7 +34,7 @@ use crate::model::{Codec, CodecError, CodecOptions, SchemaError};
 
 pub(super) struct ProtobufCodec {
     types: Types,
-    messages: Vec<Indexed>,
+    messages: Vec<MessageNode>,
     /// The index of the message to encode, and to decode without a path.
     chosen: usize,
     chosen_path: Vec<i32>,
@@ -42,10 +42,10 @@ pub(super) struct ProtobufCodec {
 }
 
 /// A message with those that it declares, in the order in which a record's path counts them.
-struct Indexed {
+struct MessageNode {
     /// Its index in [`Types`].
     message: usize,
-    nested: Vec<Indexed>,
+    nested: Vec<MessageNode>,
 }
 
 impl ProtobufCodec {
@@ -63,7 +63,7 @@ impl ProtobufCodec {
             member.key = to_json::key(member, style);
         }
         let messages = index(&types, &file.qualify(""), &file.messages)?;
-        let name_of = |indexed: &Indexed| types.messages[indexed.message].full_name.as_str();
+        let name_of = |indexed: &MessageNode| types.messages[indexed.message].full_name.as_str();
         let first = messages.first().ok_or_else(|| SchemaError::Invalid("the schema has no message".to_owned()))?;
         let wanted = options.message.as_deref().map_or(name_of(first), |name| name.trim_start_matches('.'));
         let with_path = |name: &str| types.by_name.get(name).and_then(|&message| Some((message, path_to(&messages, message)?)));
@@ -124,18 +124,18 @@ impl Codec for ProtobufCodec {
     }
 }
 
-fn index(types: &Types, prefix: &str, messages: &[Message]) -> Result<Vec<Indexed>, SchemaError> {
+fn index(types: &Types, prefix: &str, messages: &[Message]) -> Result<Vec<MessageNode>, SchemaError> {
     let mut indexed = Vec::new();
     for Message { name, messages: nested, .. } in messages {
         let name = format!("{prefix}{name}");
         let message =
             *types.by_name.get(&name).ok_or_else(|| SchemaError::Invalid(format!("{name:?} is not a valid message name")))?;
-        indexed.push(Indexed { message, nested: index(types, &format!("{name}."), nested)? });
+        indexed.push(MessageNode { message, nested: index(types, &format!("{name}."), nested)? });
     }
     Ok(indexed)
 }
 
-fn path_to(messages: &[Indexed], message: usize) -> Option<Vec<i32>> {
+fn path_to(messages: &[MessageNode], message: usize) -> Option<Vec<i32>> {
     (0..).zip(messages).find_map(|(index, indexed)| {
         let mut path = if indexed.message == message { Vec::new() } else { path_to(&indexed.nested, message)? };
         path.insert(0, index);

@@ -8,8 +8,8 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use super::fault::Fit;
-use super::scalar::{Plain, Scalar, other_wire_type};
+use super::fault::CodecResult;
+use super::scalar::{ScalarValue, Scalar, other_wire_type};
 use super::types::{Member, MessageType};
 use crate::fault::Fault;
 use crate::protobuf::wire::Raw;
@@ -41,7 +41,7 @@ impl<'a> Occurrences<'a> {
     }
 
     /// Pushes a message's fields in field number order, merging its repeated occurrences `parts`.
-    pub fn open(&mut self, message: &MessageType, parts: Run) -> Fit<Run> {
+    pub fn open(&mut self, message: &MessageType, parts: Run) -> CodecResult<Run> {
         let (start, mut in_oneofs) = (self.stack.len(), 0_usize);
         for part in parts {
             let mut bytes = self.raw(part).message().unwrap_or_default();
@@ -82,7 +82,7 @@ impl<'a> Occurrences<'a> {
     }
 
     #[inline]
-    pub fn check_required(&self, message: &MessageType, fields: &Run) -> Fit {
+    pub fn check_required(&self, message: &MessageType, fields: &Run) -> CodecResult {
         let mut required = message.required.iter().map(|index| &message.members[*index]);
         match required.find(|member| !member.is_hidden && self.of(message, fields, member).is_empty()) {
             Some(missing) => Err(Fault::missing(&missing.name)),
@@ -124,7 +124,7 @@ impl<'a> Occurrences<'a> {
 
     /// Returns the value of a singular scalar or enum: its last occurrence, or else its default.
     #[inline]
-    pub fn last(&self, member: &'a Member, mut own: Run) -> Fit<Raw<'a>> {
+    pub fn last(&self, member: &'a Member, mut own: Run) -> CodecResult<Raw<'a>> {
         match own.next_back() {
             Some(at) => Ok(self.raw(at)),
             None => Ok(Raw::read(member.kind.wire_type(), &mut &member.default[..])?),
@@ -132,7 +132,7 @@ impl<'a> Occurrences<'a> {
     }
 
     /// Returns the value of a singular field of a well-known type.
-    pub fn part(&self, message: &'a MessageType, fields: &Run, number: u32, scalar: Scalar) -> Fit<Plain<'a>> {
+    pub fn part(&self, message: &'a MessageType, fields: &Run, number: u32, scalar: Scalar) -> CodecResult<ScalarValue<'a>> {
         let member = message.standard_scalar(number, scalar, false)?;
         scalar.read(self.last(member, self.of(message, fields, member))?)
     }

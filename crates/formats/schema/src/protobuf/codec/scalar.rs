@@ -2,7 +2,7 @@
 
 use prost::encoding::WireType;
 
-use super::fault::Fit;
+use super::fault::CodecResult;
 use crate::fault::Fault;
 use crate::protobuf::number;
 use crate::protobuf::scanner::ESCAPES;
@@ -29,7 +29,7 @@ pub enum Scalar {
     Sint64,
 }
 
-pub enum Plain<'a> {
+pub enum ScalarValue<'a> {
     Bool(bool),
     /// An integer of 32 bits, with or without a sign.
     Int(i64),
@@ -63,22 +63,22 @@ impl Scalar {
     }
 
     #[inline]
-    pub fn read(self, raw: Raw<'_>) -> Fit<Plain<'_>> {
+    pub fn read(self, raw: Raw<'_>) -> CodecResult<ScalarValue<'_>> {
         let unzigzag = |bits: u64| (bits >> 1) as i64 ^ -((bits & 1) as i64);
         Ok(match (self, raw) {
-            (Scalar::Bool, Raw::Varint(bits)) => Plain::Bool(bits != 0),
-            (Scalar::Int32, Raw::Varint(bits)) => Plain::Int((bits as i32).into()),
-            (Scalar::Uint32, Raw::Varint(bits)) => Plain::Int((bits as u32).into()),
-            (Scalar::Sint32, Raw::Varint(bits)) => Plain::Int(unzigzag((bits as u32).into())),
-            (Scalar::Fixed32, Raw::Four(bits)) => Plain::Int(bits.into()),
-            (Scalar::Sfixed32, Raw::Four(bits)) => Plain::Int((bits as i32).into()),
-            (Scalar::Int64, Raw::Varint(bits)) | (Scalar::Sfixed64, Raw::Eight(bits)) => Plain::Long(bits as i64),
-            (Scalar::Sint64, Raw::Varint(bits)) => Plain::Long(unzigzag(bits)),
-            (Scalar::Uint64, Raw::Varint(bits)) | (Scalar::Fixed64, Raw::Eight(bits)) => Plain::UnsignedLong(bits),
-            (Scalar::Float, Raw::Four(bits)) => Plain::Float(f32::from_bits(bits)),
-            (Scalar::Double, Raw::Eight(bits)) => Plain::Double(f64::from_bits(bits)),
-            (Scalar::String, Raw::Sized(bytes)) => Plain::Text(str::from_utf8(bytes).map_err(|_| Fault::new("the string is not UTF-8"))?),
-            (Scalar::Bytes, Raw::Sized(bytes)) => Plain::Bytes(bytes),
+            (Scalar::Bool, Raw::Varint(bits)) => ScalarValue::Bool(bits != 0),
+            (Scalar::Int32, Raw::Varint(bits)) => ScalarValue::Int((bits as i32).into()),
+            (Scalar::Uint32, Raw::Varint(bits)) => ScalarValue::Int((bits as u32).into()),
+            (Scalar::Sint32, Raw::Varint(bits)) => ScalarValue::Int(unzigzag((bits as u32).into())),
+            (Scalar::Fixed32, Raw::Four(bits)) => ScalarValue::Int(bits.into()),
+            (Scalar::Sfixed32, Raw::Four(bits)) => ScalarValue::Int((bits as i32).into()),
+            (Scalar::Int64, Raw::Varint(bits)) | (Scalar::Sfixed64, Raw::Eight(bits)) => ScalarValue::Long(bits as i64),
+            (Scalar::Sint64, Raw::Varint(bits)) => ScalarValue::Long(unzigzag(bits)),
+            (Scalar::Uint64, Raw::Varint(bits)) | (Scalar::Fixed64, Raw::Eight(bits)) => ScalarValue::UnsignedLong(bits),
+            (Scalar::Float, Raw::Four(bits)) => ScalarValue::Float(f32::from_bits(bits)),
+            (Scalar::Double, Raw::Eight(bits)) => ScalarValue::Double(f64::from_bits(bits)),
+            (Scalar::String, Raw::Sized(bytes)) => ScalarValue::Text(str::from_utf8(bytes).map_err(|_| Fault::new("the string is not UTF-8"))?),
+            (Scalar::Bytes, Raw::Sized(bytes)) => ScalarValue::Bytes(bytes),
             _ => return Err(other_wire_type(raw)),
         })
     }

@@ -3,9 +3,9 @@
 use ottla_wire::internal::java::number;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
-use super::fault::{Fit, check_depth};
+use super::fault::{CodecResult, check_depth};
 use super::occurrences::{Occurrences, Run};
-use super::scalar::{Plain, Scalar, other_wire_type};
+use super::scalar::{ScalarValue, Scalar, other_wire_type};
 use super::types::{ANY_BYTES, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp};
 use crate::fault::Fault;
 use crate::model::NAMES_MARK;
@@ -30,7 +30,7 @@ pub(super) struct Style {
 }
 
 /// Prints a record, and returns the number of unknown fields that were skipped.
-pub(super) fn write(types: &Types, message: &MessageType, bytes: &[u8], style: Style, out: &mut Vec<u8>) -> Fit<usize> {
+pub(super) fn write(types: &Types, message: &MessageType, bytes: &[u8], style: Style, out: &mut Vec<u8>) -> CodecResult<usize> {
     let start = out.len();
     let print = |out: &mut Vec<u8>, kept_bytes: usize| {
         let mut printer = Printer { types, style, found: Occurrences::default(), out, start, kept_bytes, discarded_bytes: 0 };
@@ -78,7 +78,7 @@ fn string(text: &str, style: Style, out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-fn check_length(len: usize) -> Fit {
+fn check_length(len: usize) -> CodecResult {
     if len > JSON_BYTES { Err(Fault::new(format!("the record's JSON has more than {JSON_BYTES} bytes"))) } else { Ok(()) }
 }
 
@@ -99,13 +99,13 @@ impl<'a> Printer<'a, '_> {
         self.out.extend_from_slice(text.as_bytes());
     }
 
-    fn end(&mut self, text: &str) -> Fit {
+    fn end(&mut self, text: &str) -> CodecResult {
         self.put(text);
         Ok(())
     }
 
     /// Prints the comma before each member of an object or an array but the first.
-    fn separate(&mut self) -> Fit {
+    fn separate(&mut self) -> CodecResult {
         if !matches!(self.out.last(), Some(b'{' | b'[')) {
             self.out.push(b',');
         }
@@ -117,7 +117,7 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn message(&mut self, message: &'a MessageType, parts: Run, depth: usize) -> Fit {
+    fn message(&mut self, message: &'a MessageType, parts: Run, depth: usize) -> CodecResult {
         check_depth(depth)?;
         let fields = self.found.open(message, parts)?;
         match message.well_known {
@@ -136,7 +136,7 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn fields(&mut self, message: &'a MessageType, mut fields: Run, depth: usize) -> Fit {
+    fn fields(&mut self, message: &'a MessageType, mut fields: Run, depth: usize) -> CodecResult {
         let mut shown = message.shown.iter().copied().peekable();
         while let Some((index, own)) = self.found.next_field(&mut fields) {
             while let Some(earlier) = shown.next_if(|other| *other < index) {
@@ -148,7 +148,7 @@ impl<'a> Printer<'a, '_> {
         shown.try_for_each(|index| self.member(&message.members[index], 0..0, depth))
     }
 
-    fn member(&mut self, member: &'a Member, own: Run, depth: usize) -> Fit {
+    fn member(&mut self, member: &'a Member, own: Run, depth: usize) -> CodecResult {
         if own.is_empty() && member.presence == Presence::Required {
             return Err(Fault::missing(&member.name));
         }
@@ -157,12 +157,12 @@ impl<'a> Printer<'a, '_> {
         self.field(member, own, depth).map_err(|fault| fault.in_field(&member.name))
     }
 
-    fn standard_field(&mut self, message: &'a MessageType, fields: &Run, number: u32, depth: usize) -> Fit {
+    fn standard_field(&mut self, message: &'a MessageType, fields: &Run, number: u32, depth: usize) -> CodecResult {
         let member = message.standard(number)?;
         self.field(member, self.found.of(message, fields, member), depth)
     }
 
-    fn field(&mut self, member: &'a Member, own: Run, depth: usize) -> Fit {
+    fn field(&mut self, member: &'a Member, own: Run, depth: usize) -> CodecResult {
         let types = self.types;
         match (member.kind, types.map_entry(member)) {
             (_, Some(entry)) => self.map(entry, own, depth),
@@ -172,7 +172,7 @@ impl<'a> Printer<'a, '_> {
         }
     }
 
-    fn list(&mut self, kind: Kind, own: Run, depth: usize) -> Fit {
+    fn list(&mut self, kind: Kind, own: Run, depth: usize) -> CodecResult {
         let types = self.types;
         self.put("[");
         for (index, at) in own.enumerate() {
@@ -185,7 +185,7 @@ impl<'a> Printer<'a, '_> {
         self.end("]")
     }
 
-    fn map(&mut self, entry: &'a MessageType, own: Run, depth: usize) -> Fit {
+    fn map(&mut self, entry: &'a MessageType, own: Run, depth: usize) -> CodecResult {
         // A schema can declare an entry whose value is a list of entries again.
         let depth = depth + usize::from(entry.standard(2)?.is_list);
         check_depth(depth)?;
@@ -197,17 +197,17 @@ impl<'a> Printer<'a, '_> {
         self.end("}")
     }
 
-    fn entry(&mut self, entry: &'a MessageType, at: usize, depth: usize) -> Fit {
+    fn entry(&mut self, entry: &'a MessageType, at: usize, depth: usize) -> CodecResult {
         let (fields, key) = (self.found.open(entry, at..at + 1)?, entry.standard(1)?);
         let key = match key.kind {
             Kind::Scalar(scalar) if !key.is_list => Some(scalar.read(self.found.last(key, self.found.of(entry, &fields, key))?)?),
             _ => None,
         };
         match key {
-            Some(Plain::Text(text)) => self.string(text),
-            Some(Plain::Bool(key)) => self.string(if key { "true" } else { "false" }),
-            Some(Plain::Int(key) | Plain::Long(key)) => self.integer(key, true),
-            Some(Plain::UnsignedLong(key)) => self.integer(key, true),
+            Some(ScalarValue::Text(text)) => self.string(text),
+            Some(ScalarValue::Bool(key)) => self.string(if key { "true" } else { "false" }),
+            Some(ScalarValue::Int(key) | ScalarValue::Long(key)) => self.integer(key, true),
+            Some(ScalarValue::UnsignedLong(key)) => self.integer(key, true),
             _ => return Err(Fault::new("the key of a map is an integer, a bool or a string")),
         }
         self.put(":");
@@ -216,7 +216,7 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn scalar(&mut self, kind: Kind, raw: Raw<'_>) -> Fit {
+    fn scalar(&mut self, kind: Kind, raw: Raw<'_>) -> CodecResult {
         let types = self.types;
         match (kind, raw) {
             (Kind::Scalar(scalar), _) => self.plain(scalar.read(raw)?),
@@ -230,17 +230,17 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn plain(&mut self, value: Plain<'_>) {
+    fn plain(&mut self, value: ScalarValue<'_>) {
         match value {
-            Plain::Bool(value) => self.put(if value { "true" } else { "false" }),
-            Plain::Int(value) => self.integer(value, false),
-            Plain::Long(value) => self.integer(value, !self.style.bare_longs),
-            Plain::UnsignedLong(value) => self.integer(value, !self.style.bare_longs),
-            Plain::Float(value) => self.number(&number::float(value), !value.is_finite()),
-            Plain::Double(value) => self.number(&number::double(value), !value.is_finite()),
-            Plain::Text(text) => self.string(text),
-            Plain::Bytes(bytes) if self.style.marks_bytes => self.string(&crate::model::marked(bytes)),
-            Plain::Bytes(bytes) => ottla_java::json::base64(self.out, bytes),
+            ScalarValue::Bool(value) => self.put(if value { "true" } else { "false" }),
+            ScalarValue::Int(value) => self.integer(value, false),
+            ScalarValue::Long(value) => self.integer(value, !self.style.bare_longs),
+            ScalarValue::UnsignedLong(value) => self.integer(value, !self.style.bare_longs),
+            ScalarValue::Float(value) => self.number(&number::float(value), !value.is_finite()),
+            ScalarValue::Double(value) => self.number(&number::double(value), !value.is_finite()),
+            ScalarValue::Text(text) => self.string(text),
+            ScalarValue::Bytes(bytes) if self.style.marks_bytes => self.string(&crate::model::marked(bytes)),
+            ScalarValue::Bytes(bytes) => ottla_java::json::base64(self.out, bytes),
         }
     }
 
@@ -258,7 +258,7 @@ impl<'a> Printer<'a, '_> {
     }
 
     /// Prints a `google.protobuf.Value`.
-    fn dynamic_value(&mut self, message: &'a MessageType, mut fields: Run, depth: usize) -> Fit {
+    fn dynamic_value(&mut self, message: &'a MessageType, mut fields: Run, depth: usize) -> CodecResult {
         let Some((index, own)) = self.found.next_field(&mut fields) else { return self.end("null") };
         let member = &message.members[index];
         if let (Kind::Scalar(Scalar::Double), Raw::Eight(bits)) = (member.kind, self.found.raw(own.end - 1))
@@ -269,9 +269,9 @@ impl<'a> Printer<'a, '_> {
         self.field(member, own, depth)
     }
 
-    fn time(&mut self, message: &'a MessageType, fields: &Run) -> Fit {
+    fn time(&mut self, message: &'a MessageType, fields: &Run) -> CodecResult {
         let parts = (self.found.part(message, fields, 1, Scalar::Int64)?, self.found.part(message, fields, 2, Scalar::Int32)?);
-        let (Plain::Long(seconds), Plain::Int(nanos)) = parts else { return Err(message.redefined()) };
+        let (ScalarValue::Long(seconds), ScalarValue::Int(nanos)) = parts else { return Err(message.redefined()) };
         let text = match message.well_known {
             Some(WellKnown::Timestamp) => check_timestamp(Timestamp { seconds, nanos: nanos as i32 })?.to_string(),
             _ => check_duration(Duration { seconds, nanos: nanos as i32 })?.to_string(),
@@ -280,11 +280,11 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn field_mask(&mut self, message: &'a MessageType, fields: &Run) -> Fit {
+    fn field_mask(&mut self, message: &'a MessageType, fields: &Run) -> CodecResult {
         let mut paths = Vec::new();
         for at in self.found.of(message, fields, message.standard_scalar(1, Scalar::String, true)?) {
             match Scalar::String.read(self.found.raw(at))? {
-                Plain::Text(path) if !path.is_empty() => paths.push(camel_case(path)),
+                ScalarValue::Text(path) if !path.is_empty() => paths.push(camel_case(path)),
                 _ => {}
             }
         }
@@ -292,9 +292,9 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    fn any(&mut self, any: &'a MessageType, fields: &Run, depth: usize) -> Fit {
+    fn any(&mut self, any: &'a MessageType, fields: &Run, depth: usize) -> CodecResult {
         let parts = (self.found.part(any, fields, 1, Scalar::String)?, self.found.part(any, fields, 2, Scalar::Bytes)?);
-        let (Plain::Text(url), Plain::Bytes(bytes)) = parts else { return Err(any.redefined()) };
+        let (ScalarValue::Text(url), ScalarValue::Bytes(bytes)) = parts else { return Err(any.redefined()) };
         if url.is_empty() && bytes.is_empty() {
             return self.end("{}");
         }
@@ -313,7 +313,7 @@ impl<'a> Printer<'a, '_> {
             Err(unknown) if self.style.as_java => return Err(unknown),
             Err(_) => {
                 self.put(&format!(",\"{ANY_BYTES}\":"));
-                self.plain(Plain::Bytes(bytes));
+                self.plain(ScalarValue::Bytes(bytes));
             }
         }
         self.end("}")

@@ -6,7 +6,7 @@ use indexmap::IndexMap;
 use prost::encoding::WireType;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
-use super::fault::Fit;
+use super::fault::CodecResult;
 use super::scalar::Scalar;
 use crate::excerpt::excerpt;
 use crate::fault::Fault;
@@ -26,7 +26,7 @@ pub struct Types {
 
 impl Types {
     /// Returns the message that the URL in an `Any` names.
-    pub(super) fn message_of_url(&self, url: &str) -> Fit<&MessageType> {
+    pub(super) fn message_of_url(&self, url: &str) -> CodecResult<&MessageType> {
         let index = url.rsplit_once('/').and_then(|(_, name)| self.by_name.get(name));
         let unknown = || Fault::new(format!("neither the schema nor its references define the type {:?}", excerpt(url)));
         index.map(|index| &self.messages[*index]).ok_or_else(unknown)
@@ -66,12 +66,12 @@ impl MessageType {
     }
 
     /// Returns a field of a well-known type or of a map's entry, which a schema may have redefined.
-    pub(super) fn standard(&self, number: u32) -> Fit<&Member> {
+    pub(super) fn standard(&self, number: u32) -> CodecResult<&Member> {
         self.index_of(number).map(|index| &self.members[index]).ok_or_else(|| self.redefined())
     }
 
     /// Like `standard`, but also checks the field's type.
-    pub fn standard_scalar(&self, number: u32, scalar: Scalar, is_list: bool) -> Fit<&Member> {
+    pub fn standard_scalar(&self, number: u32, scalar: Scalar, is_list: bool) -> CodecResult<&Member> {
         let member = self.standard(number)?;
         if member.kind == Kind::Scalar(scalar) && member.is_list == is_list { Ok(member) } else { Err(self.redefined()) }
     }
@@ -211,12 +211,12 @@ impl WellKnown {
     }
 }
 
-pub(super) fn check_timestamp(time: Timestamp) -> Fit<Timestamp> {
+pub(super) fn check_timestamp(time: Timestamp) -> CodecResult<Timestamp> {
     let fits = (-62_135_596_800..=253_402_300_799).contains(&time.seconds) && (0..1_000_000_000).contains(&time.nanos);
     if fits { Ok(time) } else { Err(Fault::new("the timestamp is not a time in the years 1 to 9999")) }
 }
 
-pub(super) fn check_duration(span: Duration) -> Fit<Duration> {
+pub(super) fn check_duration(span: Duration) -> CodecResult<Duration> {
     let fits = span.seconds.unsigned_abs() <= 315_576_000_000 && span.nanos.unsigned_abs() < 1_000_000_000;
     let one_sign = span.seconds.signum() * i64::from(span.nanos.signum()) >= 0;
     if fits && one_sign { Ok(span) } else { Err(Fault::new("the duration is not a span of up to 10,000 years")) }

@@ -1,12 +1,12 @@
 //! Checks that bytes are a message. It accepts unknown fields, as a generated parser does, and
 //! values that have no JSON, such as an `Any` of a foreign type.
 
-use super::fault::{Fit, check_depth};
+use super::fault::{CodecResult, check_depth};
 use super::occurrences::{Occurrences, Run};
 use super::types::{Kind, Member, MessageType, Types};
 use crate::protobuf::wire::Raw;
 
-pub(super) fn validate(types: &Types, message: &MessageType, bytes: &[u8]) -> Fit {
+pub(super) fn validate(types: &Types, message: &MessageType, bytes: &[u8]) -> CodecResult {
     let mut walk = Walk { types, found: Occurrences::default() };
     // A generated parser reads a replaced value too, and fails if that is damaged.
     walk.found.keeps_replaced = true;
@@ -20,7 +20,7 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    fn message(&mut self, message: &MessageType, parts: Run, depth: usize) -> Fit {
+    fn message(&mut self, message: &MessageType, parts: Run, depth: usize) -> CodecResult {
         check_depth(depth)?;
         let fields = self.found.open(message, parts)?;
         self.found.check_required(message, &fields)?;
@@ -33,7 +33,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn field(&mut self, member: &Member, mut own: Run, depth: usize) -> Fit {
+    fn field(&mut self, member: &Member, mut own: Run, depth: usize) -> CodecResult {
         let types = self.types;
         match member.kind {
             Kind::Message(index) if member.is_list => own.try_for_each(|at| self.message(&types.messages[index], at..at + 1, depth + 1)),
@@ -44,7 +44,7 @@ impl Walk<'_> {
 }
 
 /// Checks one scalar or enum, or the items of a packed field.
-fn check_scalars(kind: Kind, raw: Raw<'_>) -> Fit {
+fn check_scalars(kind: Kind, raw: Raw<'_>) -> CodecResult {
     match (kind, raw) {
         (_, Raw::Sized(_)) if kind.is_packable() => Ok(kind.items(raw).try_for_each(|item| item.map(drop))?),
         (Kind::Scalar(scalar), _) => scalar.read(raw).map(drop),
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_value_counts_although_its_oneof_has_a_later_one() {
+    fn a_corrupt_oneof_value_fails_even_if_overwritten() {
         let text = "syntax = \"proto3\"; message A { oneof o { A a = 1; int32 n = 2; } }";
         let codec = crate::parse(SchemaType::Protobuf, text, &[], Strictness::New).unwrap().codec(&CodecOptions::default()).unwrap();
         assert_eq!(codec.validate(&[0], b"\x0a\x00\x10\x01", &mut Vec::new()), Ok(()));

@@ -1,7 +1,7 @@
 //! The fields of an encoded message by their numbers, without a schema.
 
 use crate::model::SchemaError;
-use crate::protobuf::tree::{Budget, NAME_BYTES};
+use crate::protobuf::tree::{Budget, MAX_NAME_BYTES};
 use crate::protobuf::wire::Raw;
 
 pub(super) fn malformed(reason: &str) -> SchemaError {
@@ -62,8 +62,8 @@ impl<'a> Fields<'a> {
     /// Returns a name field, or an empty string if it is missing.
     pub(super) fn name(&self, number: u32) -> Result<String, SchemaError> {
         match self.text(number).unwrap_or_default() {
-            name if name.len() > NAME_BYTES => Err(SchemaError::TooLarge(format!(
-                "the name that starts with {:?} has more than {NAME_BYTES} bytes",
+            name if name.len() > MAX_NAME_BYTES => Err(SchemaError::TooLarge(format!(
+                "the name that starts with {:?} has more than {MAX_NAME_BYTES} bytes",
                 format!("{name:.40}")
             ))),
             name => Ok(name),

@@ -8,17 +8,17 @@ use super::fields::{Encoded, Fields};
 use crate::model::SchemaError;
 use crate::protobuf::normalize::{by_key, distinct_items};
 use crate::protobuf::number;
-use crate::protobuf::tree::{Budget, Setting, Value};
+use crate::protobuf::tree::{Budget, ProtoOption, Value};
 
 /// The name, the number and the type of an option or of a field in one.
-pub(super) struct Known(&'static str, u32, Kind);
+pub(super) struct OptionDef(&'static str, u32, Kind);
 
 enum Kind {
     Bool,
     Integer,
     Text,
     Enum(&'static [(i32, &'static str)]),
-    Message(&'static [Known]),
+    Message(&'static [OptionDef]),
     Repeated(&'static Kind),
     /// A `confluent.Meta`.
     Meta,
@@ -26,105 +26,105 @@ enum Kind {
 
 use Kind::{Bool, Integer, Meta, Repeated, Text};
 
-pub(super) const FILE: &[Known] = &[
-    Known("java_package", 1, Text),
-    Known("java_outer_classname", 8, Text),
-    Known("java_multiple_files", 10, Bool),
-    Known("java_generate_equals_and_hash", 20, Bool),
-    Known("java_string_check_utf8", 27, Bool),
-    Known("optimize_for", 9, Kind::Enum(&[(1, "SPEED"), (2, "CODE_SIZE"), (3, "LITE_RUNTIME")])),
-    Known("go_package", 11, Text),
-    Known("cc_generic_services", 16, Bool),
-    Known("java_generic_services", 17, Bool),
-    Known("py_generic_services", 18, Bool),
-    Known("deprecated", 23, Bool),
-    Known("cc_enable_arenas", 31, Bool),
-    Known("objc_class_prefix", 36, Text),
-    Known("csharp_namespace", 37, Text),
-    Known("swift_prefix", 39, Text),
-    Known("php_class_prefix", 40, Text),
-    Known("php_namespace", 41, Text),
-    Known("php_metadata_namespace", 44, Text),
-    Known("ruby_package", 45, Text),
-    Known("features", 50, FEATURES),
-    Known("confluent.file_meta", 1088, Meta),
+pub(super) const FILE: &[OptionDef] = &[
+    OptionDef("java_package", 1, Text),
+    OptionDef("java_outer_classname", 8, Text),
+    OptionDef("java_multiple_files", 10, Bool),
+    OptionDef("java_generate_equals_and_hash", 20, Bool),
+    OptionDef("java_string_check_utf8", 27, Bool),
+    OptionDef("optimize_for", 9, Kind::Enum(&[(1, "SPEED"), (2, "CODE_SIZE"), (3, "LITE_RUNTIME")])),
+    OptionDef("go_package", 11, Text),
+    OptionDef("cc_generic_services", 16, Bool),
+    OptionDef("java_generic_services", 17, Bool),
+    OptionDef("py_generic_services", 18, Bool),
+    OptionDef("deprecated", 23, Bool),
+    OptionDef("cc_enable_arenas", 31, Bool),
+    OptionDef("objc_class_prefix", 36, Text),
+    OptionDef("csharp_namespace", 37, Text),
+    OptionDef("swift_prefix", 39, Text),
+    OptionDef("php_class_prefix", 40, Text),
+    OptionDef("php_namespace", 41, Text),
+    OptionDef("php_metadata_namespace", 44, Text),
+    OptionDef("ruby_package", 45, Text),
+    OptionDef("features", 50, FEATURES),
+    OptionDef("confluent.file_meta", 1088, Meta),
 ];
 
-pub(super) const MESSAGE: &[Known] = &[
-    Known("no_standard_descriptor_accessor", 2, Bool),
-    Known("deprecated", 3, Bool),
-    Known("map_entry", 7, Bool),
-    Known("features", 12, FEATURES),
-    Known("confluent.message_meta", 1088, Meta),
+pub(super) const MESSAGE: &[OptionDef] = &[
+    OptionDef("no_standard_descriptor_accessor", 2, Bool),
+    OptionDef("deprecated", 3, Bool),
+    OptionDef("map_entry", 7, Bool),
+    OptionDef("features", 12, FEATURES),
+    OptionDef("confluent.message_meta", 1088, Meta),
 ];
 
-pub(super) const FIELD: &[Known] = &[
-    Known("ctype", 1, Kind::Enum(&[(0, "STRING"), (1, "CORD"), (2, "STRING_PIECE")])),
-    Known("packed", 2, Bool),
-    Known("jstype", 6, Kind::Enum(&[(0, "JS_NORMAL"), (1, "JS_STRING"), (2, "JS_NUMBER")])),
-    Known("deprecated", 3, Bool),
-    Known("debug_redact", 16, Bool),
-    Known("retention", 17, Kind::Enum(&[(0, "RETENTION_UNKNOWN"), (1, "RETENTION_RUNTIME"), (2, "RETENTION_SOURCE")])),
-    Known("targets", 19, Repeated(&TARGET)),
-    Known("edition_defaults", 20, Repeated(&Kind::Message(&[Known("edition", 3, EDITION), Known("value", 2, Text)]))),
-    Known("features", 21, FEATURES),
-    Known("feature_support", 22, FEATURE_SUPPORT),
-    Known("confluent.field_meta", 1088, Meta),
+pub(super) const FIELD: &[OptionDef] = &[
+    OptionDef("ctype", 1, Kind::Enum(&[(0, "STRING"), (1, "CORD"), (2, "STRING_PIECE")])),
+    OptionDef("packed", 2, Bool),
+    OptionDef("jstype", 6, Kind::Enum(&[(0, "JS_NORMAL"), (1, "JS_STRING"), (2, "JS_NUMBER")])),
+    OptionDef("deprecated", 3, Bool),
+    OptionDef("debug_redact", 16, Bool),
+    OptionDef("retention", 17, Kind::Enum(&[(0, "RETENTION_UNKNOWN"), (1, "RETENTION_RUNTIME"), (2, "RETENTION_SOURCE")])),
+    OptionDef("targets", 19, Repeated(&TARGET)),
+    OptionDef("edition_defaults", 20, Repeated(&Kind::Message(&[OptionDef("edition", 3, EDITION), OptionDef("value", 2, Text)]))),
+    OptionDef("features", 21, FEATURES),
+    OptionDef("feature_support", 22, FEATURE_SUPPORT),
+    OptionDef("confluent.field_meta", 1088, Meta),
 ];
 
-pub(super) const ONEOF: &[Known] = &[Known("features", 1, FEATURES)];
+pub(super) const ONEOF: &[OptionDef] = &[OptionDef("features", 1, FEATURES)];
 
-pub(super) const EXTENSIONS: &[Known] = &[
-    Known("declaration", 2, Repeated(&DECLARATION)),
-    Known("features", 50, FEATURES),
-    Known("verification", 3, Kind::Enum(&[(0, "DECLARATION"), (1, "UNVERIFIED")])),
+pub(super) const EXTENSIONS: &[OptionDef] = &[
+    OptionDef("declaration", 2, Repeated(&DECLARATION)),
+    OptionDef("features", 50, FEATURES),
+    OptionDef("verification", 3, Kind::Enum(&[(0, "DECLARATION"), (1, "UNVERIFIED")])),
 ];
 
-pub(super) const ENUM: &[Known] = &[
-    Known("allow_alias", 2, Bool),
-    Known("deprecated", 3, Bool),
-    Known("features", 7, FEATURES),
-    Known("confluent.enum_meta", 1088, Meta),
+pub(super) const ENUM: &[OptionDef] = &[
+    OptionDef("allow_alias", 2, Bool),
+    OptionDef("deprecated", 3, Bool),
+    OptionDef("features", 7, FEATURES),
+    OptionDef("confluent.enum_meta", 1088, Meta),
 ];
 
-pub(super) const CONSTANT: &[Known] = &[
-    Known("deprecated", 1, Bool),
-    Known("debug_redact", 3, Bool),
-    Known("features", 2, FEATURES),
-    Known("feature_support", 4, FEATURE_SUPPORT),
-    Known("confluent.enum_value_meta", 1088, Meta),
+pub(super) const CONSTANT: &[OptionDef] = &[
+    OptionDef("deprecated", 1, Bool),
+    OptionDef("debug_redact", 3, Bool),
+    OptionDef("features", 2, FEATURES),
+    OptionDef("feature_support", 4, FEATURE_SUPPORT),
+    OptionDef("confluent.enum_value_meta", 1088, Meta),
 ];
 
-pub(super) const SERVICE: &[Known] = &[Known("deprecated", 33, Bool), Known("features", 34, FEATURES)];
+pub(super) const SERVICE: &[OptionDef] = &[OptionDef("deprecated", 33, Bool), OptionDef("features", 34, FEATURES)];
 
-pub(super) const METHOD: &[Known] = &[
-    Known("deprecated", 33, Bool),
-    Known("idempotency_level", 34, Kind::Enum(&[(0, "IDEMPOTENCY_UNKNOWN"), (1, "NO_SIDE_EFFECTS"), (2, "IDEMPOTENT")])),
-    Known("features", 35, FEATURES),
+pub(super) const METHOD: &[OptionDef] = &[
+    OptionDef("deprecated", 33, Bool),
+    OptionDef("idempotency_level", 34, Kind::Enum(&[(0, "IDEMPOTENCY_UNKNOWN"), (1, "NO_SIDE_EFFECTS"), (2, "IDEMPOTENT")])),
+    OptionDef("features", 35, FEATURES),
 ];
 
 const DECLARATION: Kind = Kind::Message(&[
-    Known("number", 1, Integer),
-    Known("full_name", 2, Text),
-    Known("type", 3, Text),
-    Known("reserved", 5, Bool),
-    Known("repeated", 6, Bool),
+    OptionDef("number", 1, Integer),
+    OptionDef("full_name", 2, Text),
+    OptionDef("type", 3, Text),
+    OptionDef("reserved", 5, Bool),
+    OptionDef("repeated", 6, Bool),
 ]);
 
 const FEATURES: Kind = Kind::Message(&[
-    Known("field_presence", 1, Kind::Enum(&[(0, "FIELD_PRESENCE_UNKNOWN"), (1, "EXPLICIT"), (2, "IMPLICIT"), (3, "LEGACY_REQUIRED")])),
-    Known("enum_type", 2, Kind::Enum(&[(0, "ENUM_TYPE_UNKNOWN"), (1, "OPEN"), (2, "CLOSED")])),
-    Known("repeated_field_encoding", 3, Kind::Enum(&[(0, "REPEATED_FIELD_ENCODING_UNKNOWN"), (1, "PACKED"), (2, "EXPANDED")])),
-    Known("utf8_validation", 4, Kind::Enum(&[(0, "UTF8_VALIDATION_UNKNOWN"), (2, "VERIFY"), (3, "NONE")])),
-    Known("message_encoding", 5, Kind::Enum(&[(0, "MESSAGE_ENCODING_UNKNOWN"), (1, "LENGTH_PREFIXED"), (2, "DELIMITED")])),
-    Known("json_format", 6, Kind::Enum(&[(0, "JSON_FORMAT_UNKNOWN"), (1, "ALLOW"), (2, "LEGACY_BEST_EFFORT")])),
+    OptionDef("field_presence", 1, Kind::Enum(&[(0, "FIELD_PRESENCE_UNKNOWN"), (1, "EXPLICIT"), (2, "IMPLICIT"), (3, "LEGACY_REQUIRED")])),
+    OptionDef("enum_type", 2, Kind::Enum(&[(0, "ENUM_TYPE_UNKNOWN"), (1, "OPEN"), (2, "CLOSED")])),
+    OptionDef("repeated_field_encoding", 3, Kind::Enum(&[(0, "REPEATED_FIELD_ENCODING_UNKNOWN"), (1, "PACKED"), (2, "EXPANDED")])),
+    OptionDef("utf8_validation", 4, Kind::Enum(&[(0, "UTF8_VALIDATION_UNKNOWN"), (2, "VERIFY"), (3, "NONE")])),
+    OptionDef("message_encoding", 5, Kind::Enum(&[(0, "MESSAGE_ENCODING_UNKNOWN"), (1, "LENGTH_PREFIXED"), (2, "DELIMITED")])),
+    OptionDef("json_format", 6, Kind::Enum(&[(0, "JSON_FORMAT_UNKNOWN"), (1, "ALLOW"), (2, "LEGACY_BEST_EFFORT")])),
 ]);
 
 const FEATURE_SUPPORT: Kind = Kind::Message(&[
-    Known("edition_introduced", 1, EDITION),
-    Known("edition_deprecated", 2, EDITION),
-    Known("deprecation_warning", 3, Text),
-    Known("edition_removed", 4, EDITION),
+    OptionDef("edition_introduced", 1, EDITION),
+    OptionDef("edition_deprecated", 2, EDITION),
+    OptionDef("deprecation_warning", 3, Text),
+    OptionDef("edition_removed", 4, EDITION),
 ]);
 
 const EDITION: Kind = Kind::Enum(&[
@@ -156,19 +156,19 @@ const TARGET: Kind = Kind::Enum(&[
 const RULE: [&str; 4] = ["name", "doc", "expr", "sql"];
 
 /// Reads the options that `owner` has in the field with this number.
-pub(super) fn read(owner: &Fields<'_>, number: u32, table: &[Known], budget: &mut Budget) -> Result<Vec<Setting>, SchemaError> {
+pub(super) fn read(owner: &Fields<'_>, number: u32, table: &[OptionDef], budget: &mut Budget) -> Result<Vec<ProtoOption>, SchemaError> {
     settings(&owner.child(number, budget)?, table, budget)
 }
 
-fn settings(fields: &Fields<'_>, table: &[Known], budget: &mut Budget) -> Result<Vec<Setting>, SchemaError> {
+fn settings(fields: &Fields<'_>, table: &[OptionDef], budget: &mut Budget) -> Result<Vec<ProtoOption>, SchemaError> {
     let mut settings = Vec::new();
-    for Known(name, number, kind) in table {
+    for OptionDef(name, number, kind) in table {
         let mut values = values(fields, *number, kind, budget)?;
         budget.spend(values.len())?;
         if !matches!(kind, Repeated(_)) {
             values = values.pop().into_iter().collect();
         }
-        settings.extend(values.into_iter().map(|value| Setting { name: (*name).to_owned(), custom: matches!(kind, Meta), value }));
+        settings.extend(values.into_iter().map(|value| ProtoOption { name: (*name).to_owned(), custom: matches!(kind, Meta), value }));
     }
     Ok(settings)
 }
@@ -225,7 +225,7 @@ fn read_meta(meta: &Fields<'_>, budget: &mut Budget) -> Result<Option<Value>, Sc
 }
 
 /// Encodes the options that the table knows.
-pub(super) fn write(options: &[Setting], table: &[Known]) -> Encoded {
+pub(super) fn write(options: &[ProtoOption], table: &[OptionDef]) -> Encoded {
     let mut by_name: IndexMap<String, Vec<Value>> = IndexMap::new();
     for option in options {
         let value = option.value.clone().into_aggregate();
@@ -238,7 +238,7 @@ pub(super) fn write(options: &[Setting], table: &[Known]) -> Encoded {
     write_message(by_name, table)
 }
 
-fn write_message(mut by_name: IndexMap<String, Vec<Value>>, table: &[Known]) -> Encoded {
+fn write_message(mut by_name: IndexMap<String, Vec<Value>>, table: &[OptionDef]) -> Encoded {
     let mut present: Vec<_> = table.iter().filter_map(|known| Some((known, by_name.swap_remove(known.0)?))).collect();
     present.shared_sort_by_key(|(known, _)| known.1);
     let mut out = Encoded::default();

@@ -6,11 +6,11 @@ use std::collections::HashSet;
 use indexmap::IndexSet;
 
 use super::fields::Encoded;
-use super::options::{self, Known};
+use super::options::{self, OptionDef};
 use super::{TYPE_ENUM, TYPE_MESSAGE};
 use crate::protobuf::names::{Names, Scope};
 use crate::protobuf::tree::{
-    Enum, Extend, Field, File, Label, Message, Service, Setting, Span, Syntax, Type, Value, camel_case, scalar_number,
+    Enum, Extend, Field, File, Label, Message, Service, ProtoOption, Span, Syntax, Type, Value, camel_case, scalar_number,
 };
 
 /// Returns the descriptor. It lists only those imports that are among the `known` paths.
@@ -38,7 +38,7 @@ pub(in crate::protobuf) fn write(file: &File, names: &Names<'_>, known: &HashSet
 }
 
 #[derive(Clone, Copy)]
-enum Place<'a> {
+enum FieldOwner<'a> {
     Message,
     Oneof(i32),
     /// The synthetic oneof of a proto3 optional field.
@@ -58,20 +58,20 @@ impl Writer<'_> {
         let mut oneofs = Vec::new();
         let mut entries = Vec::new();
         for oneof in &message.oneofs {
-            oneof.fields.iter().for_each(|field| out.child(2, &self.field(scope, field, Place::Oneof(oneofs.len() as i32))));
+            oneof.fields.iter().for_each(|field| out.child(2, &self.field(scope, field, FieldOwner::Oneof(oneofs.len() as i32))));
             oneofs.push((oneof.name.clone(), options::write(&oneof.options, options::ONEOF)));
         }
         for field in &message.fields {
             if let Type::Map(key, value) = &field.kind {
                 let entry = map_entry(&field.name, key, value);
                 let field = Field { label: Some(Label::Repeated), kind: Type::Named(entry.name.clone()), ..field.clone() };
-                out.child(2, &self.field(scope, &field, Place::Message));
+                out.child(2, &self.field(scope, &field, FieldOwner::Message));
                 entries.push(entry);
             } else if self.proto3 && field.label == Some(Label::Optional) {
-                out.child(2, &self.field(scope, field, Place::OwnOneof(oneofs.len() as i32)));
+                out.child(2, &self.field(scope, field, FieldOwner::OwnOneof(oneofs.len() as i32)));
                 oneofs.push((format!("_{}", field.name), Encoded::default()));
             } else {
-                out.child(2, &self.field(scope, field, Place::Message));
+                out.child(2, &self.field(scope, field, FieldOwner::Message));
             }
         }
         // Map entries come last, to preserve the message indexes that records use.
@@ -100,17 +100,17 @@ impl Writer<'_> {
 
     fn extends(&self, out: &mut Encoded, number: u32, scope: Scope, extends: &[Extend]) {
         for extend in extends {
-            extend.fields.iter().for_each(|field| out.child(number, &self.field(scope, field, Place::Extend(&extend.name))));
+            extend.fields.iter().for_each(|field| out.child(number, &self.field(scope, field, FieldOwner::Extend(&extend.name))));
         }
     }
 
-    fn field(&self, scope: Scope, field: &Field, place: Place<'_>) -> Encoded {
+    fn field(&self, scope: Scope, field: &Field, place: FieldOwner<'_>) -> Encoded {
         let mut out = named(&field.name);
-        if let Place::Extend(message) = place {
+        if let FieldOwner::Extend(message) = place {
             out.text(2, message);
         }
         out.integer(3, field.number);
-        if let Some(label) = if matches!(place, Place::Oneof(_)) { Some(Label::Optional) } else { field.label } {
+        if let Some(label) = if matches!(place, FieldOwner::Oneof(_)) { Some(Label::Optional) } else { field.label } {
             out.integer(4, label as i32);
         }
         let kind = field.kind.to_string();
@@ -124,11 +124,11 @@ impl Writer<'_> {
         }
         field.default.iter().for_each(|default| out.text(7, default));
         add_options(&mut out, 8, &field.options, options::FIELD);
-        if let Place::Oneof(index) | Place::OwnOneof(index) = place {
+        if let FieldOwner::Oneof(index) | FieldOwner::OwnOneof(index) = place {
             out.integer(9, index);
         }
         field.json_name.iter().for_each(|name| out.text(10, name));
-        if matches!(place, Place::OwnOneof(_)) {
+        if matches!(place, FieldOwner::OwnOneof(_)) {
             out.integer(17, 1);
         }
         out
@@ -140,7 +140,7 @@ fn map_entry(field: &str, key: &Type, value: &Type) -> Message {
     let stem = if field.contains('_') { camel_case(&format!("_{}", field.to_ascii_lowercase())) } else { field.to_owned() };
     Message {
         name: format!("{stem}Entry"),
-        options: vec![Setting::standard("map_entry", Value::Word("true".to_owned()))],
+        options: vec![ProtoOption::standard("map_entry", Value::Word("true".to_owned()))],
         fields: Field::of_entry(key, value).into(),
         ..Message::default()
     }
@@ -181,7 +181,7 @@ fn named(name: &str) -> Encoded {
     out
 }
 
-fn add_options(out: &mut Encoded, number: u32, settings: &[Setting], table: &[Known]) {
+fn add_options(out: &mut Encoded, number: u32, settings: &[ProtoOption], table: &[OptionDef]) {
     out.child_unless_empty(number, &options::write(settings, table));
 }
 

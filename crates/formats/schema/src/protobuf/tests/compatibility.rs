@@ -10,7 +10,7 @@ fn findings(reader: &dyn Schema, writer: &dyn Schema) -> String {
 }
 
 #[test]
-fn each_change_has_its_verdict() {
+fn each_change_has_the_expected_compatibility() {
     let entry = "repeated AEntry a = 1; message AEntry { option map_entry = true; optional string key = 1; optional int32 value = 2; }";
     for (old, new, expected) in [
         ("optional int32 a = 1;", "optional uint64 b = 1; optional string c = 2;", ""),
@@ -37,7 +37,7 @@ fn each_change_has_its_verdict() {
 }
 
 #[test]
-fn a_change_in_an_import_shows_there_and_at_the_field() {
+fn a_changed_import_is_reported_at_the_import_and_the_field() {
     let [reader, writer] = ["string", "int32"].map(|kind| {
         let customer = format!("package crm; message Customer {{ optional {kind} id = 4; optional Customer parent = 5; }}");
         try_parse("message Order { optional crm.Customer buyer = 1; }", &[("crm.proto", &customer)]).unwrap()

@@ -9,7 +9,7 @@ fn edition(declarations: &str) -> String {
 }
 
 #[test]
-fn features_decide_the_bytes_in_a_text_and_in_its_descriptor() {
+fn features_control_encoding_for_source_and_descriptor() {
     let delimited = "option features.message_encoding = DELIMITED;";
     for (declarations, json, bytes) in [
         ("message M { int32 a = 1; int32 b = 2; }", r#"{"a":0}"#, &[8, 0][..]),
@@ -74,7 +74,7 @@ fn the_canonical_text_keeps_what_edition_2024_adds() {
 }
 
 #[test]
-fn what_an_edition_does_not_have_is_refused() {
+fn syntax_that_editions_lack_is_rejected() {
     for (text, expected) in [
         ("edition = '2031';".to_owned(), "the edition must be \"2023\" or \"2024\""),
         ("syntax = '2023';".to_owned(), "the syntax must be \"proto2\" or \"proto3\""),

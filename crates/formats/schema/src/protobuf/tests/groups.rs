@@ -7,7 +7,7 @@ use super::{decoded, encoded, parse, plain};
 const DESCRIPTOR: &str = "CgdnLnByb3RvEgFwIl0KAU0SGgoDbXlnGAEgASgKMggucC5NLk15R1IDbXlnEhQKAXIYAiADKAoyBi5wLk0uUlIBchoTCgNNeUcSDAoBcRgBIAEoBVIBcRoRCgFSEgwKAXEYASABKAVSAXE=";
 
 #[test]
-fn a_field_that_may_have_been_a_group_is_refused_or_named() {
+fn a_possible_group_field_causes_an_error_or_a_warning() {
     let compiled = parse(DESCRIPTOR);
     let record = [0x0b, 8, 1, 0x0c];
     assert_eq!(encoded(&*plain(&*compiled), r#"{"myg":{"q":1}}"#).unwrap(), record);

@@ -70,7 +70,7 @@ fn a_change_is_found_behind_a_long_chain_of_shared_imports() {
 }
 
 #[test]
-fn the_copies_of_a_maps_types_count_before_they_are_made() {
+fn map_type_copies_are_charged_before_allocation() {
     let entry = format!("message E {{ option map_entry = true; optional string key = 1; optional {} value = 2; }}", "V".repeat(1_000));
     let error = try_parse(&format!("{entry} message M {{ {} }}", "repeated E e = 1;".repeat(10_000)), &[]).unwrap_err();
     assert!(error.to_string().contains("with full names"), "{error}");
@@ -85,7 +85,7 @@ fn fields_that_are_not_set_cost_nothing() {
 }
 
 #[test]
-fn long_json_is_measured_before_it_is_kept() {
+fn long_json_is_measured_before_it_is_buffered() {
     let fields: String = (1..=50).map(|number| format!("int32 {}{number:02} = {number};", "f".repeat(1_000))).collect();
     let codec = plain(&*proto3(&format!("message L {{ repeated M m = 1; }} message M {{ {fields} }}")));
     let one = decoded(&*codec, &[0x0a, 0]).unwrap();
@@ -98,7 +98,7 @@ fn long_json_is_measured_before_it_is_kept() {
 }
 
 #[test]
-fn entries_that_hold_entries_count_as_levels() {
+fn nested_map_entries_count_toward_the_depth_limit() {
     let entry = "message E { option map_entry = true; string key = 1; repeated E value = 2; }";
     let codec = plain(&*proto3(&format!("message M {{ repeated E e = 2; }} {entry}")));
     let record = (0..10 * DEPTH).fold(Vec::new(), |inner, _| wrapped(2, &inner));

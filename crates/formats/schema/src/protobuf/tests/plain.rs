@@ -29,7 +29,7 @@ fn compile(text: &'static str) -> DescriptorPool {
 }
 
 #[test]
-fn only_confluents_tools_invent_escape_and_hide() {
+fn only_confluent_style_json_adds_defaults_escapes_and_hides_fields() {
     for (text, bytes, own, confluents) in [
         (
             "message M { optional string s = 1; }",
@@ -84,7 +84,7 @@ fn the_built_in_files_know_editions() {
 }
 
 #[test]
-fn a_value_of_another_wire_type_is_named() {
+fn a_wrong_wire_type_is_reported() {
     let error = decoded(&*plain(&*proto3("message M { M m = 1; string s = 2; }")), &[0x0a, 2, 0x10, 1]).unwrap_err();
     assert_eq!(error, "M.m.s: the record has a varint here, which is not the wire type of the field");
 }
@@ -137,7 +137,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn records_come_back_through_json_and_agree_with_another_library(first in record(), second in record()) {
+    fn records_round_trip_through_json_and_match_another_library(first in record(), second in record()) {
         let foreign = compile(PROTO2).get_message_by_name("M").unwrap();
         let rewritten = |bytes: &[u8]| DynamicMessage::decode(foreign.clone(), bytes).unwrap().encode_to_vec();
         for text in [PROTO2, EDITION] {

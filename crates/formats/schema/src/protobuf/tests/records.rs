@@ -48,7 +48,7 @@ fn a_string_has_the_characters_that_java_reads() {
 }
 
 #[test]
-fn a_value_that_does_not_fit_is_named() {
+fn an_invalid_value_is_reported() {
     for (declaration, given, error) in [
         ("repeated int32", "[1, 2147483648]", "M.v[1]: expected a value of the type int32 but found 2147483648"),
         ("int64", "1.5", "M.v: expected a value of the type int64 but found 1.5"),
@@ -78,7 +78,7 @@ fn unset_fields_show_their_defaults_unless_they_have_presence() {
 }
 
 #[test]
-fn fields_with_one_name_in_json_keep_their_own() {
+fn clashing_json_names_fall_back_to_declared_names() {
     let schema = proto3("message A { int32 id_ = 1; int32 id = 2; int32 a_b = 3; }");
     assert_eq!(round_trip(&*schema, r#"{"id_":1,"id":2,"aB":3}"#).unwrap(), r#"{"id_":1,"id":2,"aB":3}"#);
 }
@@ -128,7 +128,7 @@ fn the_syntax_decides_on_zeros_and_packing() {
 }
 
 #[test]
-fn a_path_names_a_later_or_nested_message() {
+fn message_indexes_select_a_later_or_nested_message() {
     let schema = proto3("package p; message A {} enum E { X = 0; } message B { map<bool, A> m = 1; message C { int32 the_id = 1; } }");
     let options = |name: &str| CodecOptions { message: Some(name.to_owned()), preserve_field_names: true, ..CodecOptions::default() };
     assert_eq!(schema.codec(&options("p.B.C")).unwrap().message_path(), [1, 0]);

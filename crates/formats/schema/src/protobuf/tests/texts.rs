@@ -112,7 +112,7 @@ fn the_parts_of_an_imported_option_become_one_message() {
 }
 
 #[test]
-fn a_refusal_names_the_place() {
+fn a_parse_error_reports_its_location() {
     for (text, expected) in [
         ("message A {\n  string a = 1;\n}", "line 2, column 9: expected 'optional', 'required' or 'repeated' but found string"),
         ("syntax = 'proto3'; message A { required int32 a = 1; }", "proto3 has no required fields"),
@@ -128,7 +128,7 @@ fn a_refusal_names_the_place() {
 }
 
 #[test]
-fn a_stored_schema_needs_no_definitions() {
+fn a_stored_schema_may_have_unresolved_types() {
     assert!(crate::parse(SchemaType::Protobuf, "message A { optional B b = 1; }", &[], Strictness::Stored).is_ok());
 }
 
@@ -143,7 +143,7 @@ fn an_import_is_a_dependency_or_built_in() {
 }
 
 #[test]
-fn a_lone_public_import_stands_for_its_file() {
+fn a_lone_public_import_uses_the_imported_messages() {
     let schema = proto3("import public 'google/type/money.proto';");
     assert_eq!(schema.name().as_deref(), Some("google.type.Money"));
     assert_eq!(schema.codec(&CodecOptions::default()).unwrap().message_path(), [0]);

@@ -15,23 +15,23 @@ use tokio::sync::watch;
 
 use super::{QuorumThread, fail};
 use crate::quorum::QuorumError;
-use crate::quorum::active::{Controlling, Leadership};
+use crate::quorum::active::{ControllerState, Leadership};
 use crate::quorum::feed::{Committed, Feed};
 use crate::quorum::recovery::RecoveredMetadata;
 
 /// How long a new leader waits for the feed's image.
-const IMAGE_PATIENCE_MS: u64 = 1000;
+const IMAGE_TIMEOUT_MS: u64 = 1000;
 
 impl QuorumThread {
     /// Notes that the feed is asked for the image.
     pub(super) fn await_image(&mut self) {
-        self.image_deadline_ms = Some(self.clock.monotonic_ms() + IMAGE_PATIENCE_MS);
+        self.image_deadline_ms = Some(self.clock.monotonic_ms() + IMAGE_TIMEOUT_MS);
     }
 
     /// Builds the image on a thread of its own if the feed has not sent it in time.
     pub(super) fn load_image_if_late(&mut self, now_ms: u64) -> Result<(), QuorumError> {
         let is_late = self.image_deadline_ms.take_if(|deadline_ms| now_ms >= *deadline_ms).is_some();
-        let (true, &Controlling::Elected { epoch, .. }, Some(high_watermark)) = (is_late, &self.controlling, self.engine.high_watermark())
+        let (true, &ControllerState::Elected { epoch, .. }, Some(high_watermark)) = (is_late, &self.controlling, self.engine.high_watermark())
         else {
             return Ok(());
         };
@@ -63,14 +63,14 @@ impl QuorumThread {
         let leadership = Leadership { epoch, kraft_version: self.engine.voters().kraft_version() };
         let random = Random::new(self.random.next_u64());
         let active = self.controller.start(leadership, image, in_transaction, random, Arc::clone(&self.clock), &mut self.log)?;
-        self.controlling = Controlling::Active(Box::new(active));
+        self.controlling = ControllerState::Active(Box::new(active));
         self.appended()
     }
 
     /// Ends the controller. The operations that still wait get `error`.
     pub(super) fn end_controller(&mut self, error: ErrorCode) {
         self.image_deadline_ms = None;
-        if let Controlling::Active(active) = std::mem::replace(&mut self.controlling, Controlling::No) {
+        if let ControllerState::Active(active) = std::mem::replace(&mut self.controlling, ControllerState::No) {
             active.end(error);
         }
     }

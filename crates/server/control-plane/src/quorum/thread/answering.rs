@@ -29,7 +29,7 @@ impl QuorumThread {
         match request {
             PeerRequest::Vote { asked, reply } => {
                 let (answer, commands) = self.engine.vote(asked, self.clock.monotonic_ms());
-                self.carry_out(commands)?;
+                self.execute_commands(commands)?;
                 if let Some(state) = self.unwritten_state.take() {
                     self.persist(state)?;
                 }
@@ -37,7 +37,7 @@ impl QuorumThread {
             }
             PeerRequest::Fetch { asked, high_watermark, max_wait_ms, reply } => {
                 let answer = self.read_for(asked)?;
-                if has_news(&answer, high_watermark) || max_wait_ms == 0 {
+                if has_updates(&answer, high_watermark) || max_wait_ms == 0 {
                     self.reply(reply, answer.leader_id, answer);
                 } else {
                     let deadline_ms = self.clock.monotonic_ms() + max_wait_ms.min(MAX_WAIT_MS);
@@ -53,7 +53,7 @@ impl QuorumThread {
                     return self.answer_other_quorum(&announcement, reply);
                 }
                 let event = Event::LeaderAnnounced { leader_id: announcement.leader_id, epoch: announcement.epoch };
-                let error = self.hear_of_leader(&announcement, event)?;
+                let error = self.on_leader_announced(&announcement, event)?;
                 self.reply_with_leader(reply, error);
             }
             PeerRequest::LeaderResigned { announcement, successors, reply } => {
@@ -61,7 +61,7 @@ impl QuorumThread {
                     return self.answer_other_quorum(&announcement, reply);
                 }
                 let event = Event::LeaderResigned { leader_id: announcement.leader_id, epoch: announcement.epoch, successors };
-                let error = self.hear_of_leader(&announcement, event)?;
+                let error = self.on_leader_announced(&announcement, event)?;
                 self.reply_with_leader(reply, error);
             }
             PeerRequest::ChangeVoters { change: VoterChange::Update(voter), reply, .. } if self.engine.voters().kraft_version() == 0 => {
@@ -75,7 +75,7 @@ impl QuorumThread {
                         } else {
                             let _ = reply.send(Ok(()));
                         }
-                        self.carry_out(commands)?;
+                        self.execute_commands(commands)?;
                     }
                     Err(refusal) => drop(reply.send(Err(refusal))),
                 }
@@ -108,7 +108,7 @@ impl QuorumThread {
         }
     }
 
-    fn hear_of_leader(&mut self, announcement: &Announcement, event: Event) -> Result<ErrorCode, QuorumError> {
+    fn on_leader_announced(&mut self, announcement: &Announcement, event: Event) -> Result<ErrorCode, QuorumError> {
         if announcement.leader_id < 0 {
             return Ok(ErrorCode::InvalidRequest);
         }
@@ -127,7 +127,7 @@ impl QuorumThread {
     fn read_for(&mut self, asked: FetchAsked) -> Result<FetchAnswer, QuorumError> {
         match self.engine.answer_fetch(asked, &self.log, self.clock.monotonic_ms()) {
             Ok((answer, commands)) => {
-                self.carry_out(commands)?;
+                self.execute_commands(commands)?;
                 Ok(answer)
             }
             Err(error) => {
@@ -145,11 +145,11 @@ impl QuorumThread {
             return Ok(());
         }
         for waiting in std::mem::take(&mut self.waiting_fetches) {
-            let has_news = !self.engine.is_leader()
+            let has_changes = !self.engine.is_leader()
                 || self.engine.epoch() != waiting.asked.epoch
                 || self.log.end_offset() > waiting.asked.fetch_offset
                 || self.engine.high_watermark().is_some_and(|offset| offset > waiting.high_watermark);
-            if has_news {
+            if has_changes {
                 let answer = self.read_for(waiting.asked)?;
                 self.reply(waiting.reply, answer.leader_id, answer);
             } else if self.clock.monotonic_ms() >= waiting.deadline_ms {
@@ -178,7 +178,7 @@ impl QuorumThread {
 }
 
 /// Returns whether a fetch response should be sent immediately.
-fn has_news(answer: &FetchAnswer, high_watermark: i64) -> bool {
+fn has_updates(answer: &FetchAnswer, high_watermark: i64) -> bool {
     let is_empty = matches!(&answer.content, FetchedContent::Records(records) if records.is_empty());
     answer.error.is_error() || !is_empty || answer.high_watermark.is_some_and(|offset| offset > high_watermark)
 }

@@ -15,9 +15,9 @@ use ottla_wire::internal::Backoff;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::QuorumThread;
-use super::search::Search;
+use super::search::LeaderDiscovery;
 use crate::quorum::QuorumError;
-use crate::quorum::messages::{AnswerContent, LeaderAnswer, NoAnswer, PeerAnswer, SnapshotPart};
+use crate::quorum::messages::{ResponseBody, LeaderAnswer, NoResponse, PeerResponse, SnapshotPart};
 use crate::quorum::snapshot_files::PartialSnapshot;
 
 /// The longest pause between two fetches that fail.
@@ -27,12 +27,12 @@ const VOTE_CHECK_INTERVAL_MS: u64 = 2000;
 
 /// The fetch state for one target (a leader, or leader discovery) in one epoch.
 #[derive(Default)]
-pub(super) struct Fetching {
+pub(super) struct FetchState {
     /// Whom to fetch from, and the epoch.
     target: Option<(FetchTarget, i32)>,
     /// The number of the last fetch. Answers to earlier ones are ignored.
     number: u64,
-    search: Search,
+    search: LeaderDiscovery,
     is_under_way: bool,
     /// The voter that was asked last, unless that was a bootstrap server.
     asked: Option<i32>,
@@ -51,8 +51,8 @@ impl QuorumThread {
         let target = self.engine.fetch_target().map(|target| (target, self.engine.epoch()));
         if target != self.fetching.target {
             // The answer to the last fetch says nothing about the new leader.
-            let Fetching { number, search, .. } = self.fetching;
-            self.fetching = Fetching { target, number: number + 1, search: search.restarted(), ..Fetching::default() };
+            let FetchState { number, search, .. } = self.fetching;
+            self.fetching = FetchState { target, number: number + 1, search: search.restarted(), ..FetchState::default() };
             self.next_vote_check_ms = 0;
         }
         let Some((target, epoch)) = target else { return };
@@ -93,27 +93,27 @@ impl QuorumThread {
         if self.fetching.target.is_none() || self.fetching.is_under_way { u64::MAX } else { self.fetching.next_ms }
     }
 
-    pub(super) fn take_answer(&mut self, answer: PeerAnswer) -> Result<(), QuorumError> {
-        let PeerAnswer { leader, content } = answer;
+    pub(super) fn take_answer(&mut self, answer: PeerResponse) -> Result<(), QuorumError> {
+        let PeerResponse { leader, content } = answer;
         if let Some(leader) = leader {
             self.named_leader = Some(leader);
         }
         match content {
-            AnswerContent::Vote { from, epoch, pre_vote, answer } => self.handle(Event::VoteAnswered { from, epoch, pre_vote, answer }),
-            AnswerContent::Announcement(answer) => self.hear_from(answer),
-            AnswerContent::Resignation(answer) => {
+            ResponseBody::Vote { from, epoch, pre_vote, answer } => self.handle(Event::VoteAnswered { from, epoch, pre_vote, answer }),
+            ResponseBody::Announcement(answer) => self.hear_from(answer),
+            ResponseBody::Resignation(answer) => {
                 if let Some(closing) = &mut self.closing {
                     closing.unanswered = closing.unanswered.map(|unanswered| unanswered.saturating_sub(1));
                 }
                 answer.map_or(Ok(()), |answer| self.hear_from(answer))
             }
-            AnswerContent::VoterUpdate { epoch } => {
+            ResponseBody::VoterUpdate { epoch } => {
                 self.fetching.has_updated_leader |= epoch == self.engine.epoch();
                 Ok(())
             }
-            AnswerContent::Fetch { number, .. } | AnswerContent::SnapshotPart { number, .. } if number != self.fetching.number => Ok(()),
-            AnswerContent::Fetch { asked, answer, .. } => self.take_fetched(&asked, answer),
-            AnswerContent::SnapshotPart { part, .. } => self.take_snapshot_part(part),
+            ResponseBody::Fetch { number, .. } | ResponseBody::SnapshotPart { number, .. } if number != self.fetching.number => Ok(()),
+            ResponseBody::Fetch { asked, answer, .. } => self.take_fetched(&asked, answer),
+            ResponseBody::SnapshotPart { part, .. } => self.take_snapshot_part(part),
         }
     }
 
@@ -129,7 +129,7 @@ impl QuorumThread {
         self.fetching.next_ms = self.clock.monotonic_ms() + backoff_ms;
     }
 
-    fn take_fetched(&mut self, asked: &FetchAsked, answer: Result<FetchAnswer, NoAnswer>) -> Result<(), QuorumError> {
+    fn take_fetched(&mut self, asked: &FetchAsked, answer: Result<FetchAnswer, NoResponse>) -> Result<(), QuorumError> {
         self.fetching.is_under_way = false;
         let answer = match answer {
             Ok(answer) => answer,
@@ -137,12 +137,12 @@ impl QuorumThread {
                 self.fetching.search.unanswered();
                 self.fetch_failed();
                 return match self.fetching.asked {
-                    Some(leader_id) if reason == NoAnswer::Refused => self.handle(Event::LeaderEnded { leader_id, epoch: asked.epoch }),
+                    Some(leader_id) if reason == NoResponse::Refused => self.handle(Event::LeaderEnded { leader_id, epoch: asked.epoch }),
                     _ => Ok(()),
                 };
             }
         };
-        let news = news_of_leader(self.fetching.asked, asked.epoch, &answer);
+        let update = leader_event(self.fetching.asked, asked.epoch, &answer);
         let (has_failed, high_watermark) = (answer.error.is_error(), answer.high_watermark);
         self.fetching.search.answered(has_failed);
         if has_failed {
@@ -163,15 +163,15 @@ impl QuorumThread {
                     self.measuring.leader_answered(high_watermark);
                     self.first_image_offset = self.first_image_offset.or(high_watermark);
                     if has_records {
-                        self.check_own_vote();
+                        self.check_voter_entry();
                     } else if commands.is_empty() {
                         // Back off if the leader keeps offering a snapshot that this node already
                         // has.
                         self.fetching.next_ms = self.clock.monotonic_ms() + self.retry_backoff_ms;
                     }
                 }
-                self.carry_out(commands)?;
-                news.map_or(Ok(()), |event| self.handle(event))
+                self.execute_commands(commands)?;
+                update.map_or(Ok(()), |event| self.handle(event))
             }
             Err(FetchError::TruncationBelowHighWatermark { .. }) => self.refuse_leader(),
             Err(FetchError::Log(RaftLogError::Full(error))) => {
@@ -186,21 +186,21 @@ impl QuorumThread {
     /// Asks the leader to correct the voters (KIP-853) if they name another address for this node, or
     /// if this node is to join them by itself. Under kraft.version 0 a voter reports to every
     /// leader, which needs that for an upgrade.
-    fn check_own_vote(&mut self) {
+    fn check_voter_entry(&mut self) {
         let now = self.clock.monotonic_ms();
         if now < self.next_vote_check_ms {
             return;
         }
         let correction = match self.engine.voters().kraft_version() {
-            0 => (self.is_controller && self.engine.is_voter() && !self.fetching.has_updated_leader).then_some(Correction::Update),
+            0 => (self.is_controller && self.engine.is_voter() && !self.fetching.has_updated_leader).then_some(VoterCorrection::Update),
             _ => own_vote_correction(self.engine.voters(), self.engine.local(), &self.endpoint, self.auto_join),
         };
         let leader = self.engine.leader_id().and_then(|id| self.address_of(id));
         let (Some(peers), Some(leader)) = (&self.peers, leader) else { return };
         match correction {
-            Some(Correction::Update) => peers.update_voter(leader, self.engine.epoch()),
-            Some(Correction::Remove(older)) => peers.remove_voter(leader, older),
-            Some(Correction::Add) => peers.add_voter(leader),
+            Some(VoterCorrection::Update) => peers.update_voter(leader, self.engine.epoch()),
+            Some(VoterCorrection::Remove(older)) => peers.remove_voter(leader, older),
+            Some(VoterCorrection::Add) => peers.add_voter(leader),
             None => {}
         }
         self.next_vote_check_ms = now + VOTE_CHECK_INTERVAL_MS;
@@ -275,7 +275,7 @@ impl QuorumThread {
         let voters = (content.kraft_version, content.voters.or_else(|| self.static_voters.clone()));
         let commands = self.engine.install_snapshot(id, voters, &mut self.log, self.clock.monotonic_ms())?;
         self.note_snapshots()?;
-        self.carry_out(commands)
+        self.execute_commands(commands)
     }
 }
 
@@ -294,7 +294,7 @@ fn log_refusal(error: ErrorCode) {
 }
 
 /// Derives a leader event from the fetch response of the non-leader voter `asked`.
-fn news_of_leader(asked: Option<i32>, epoch: i32, answer: &FetchAnswer) -> Option<Event> {
+fn leader_event(asked: Option<i32>, epoch: i32, answer: &FetchAnswer) -> Option<Event> {
     match (asked, answer.leader_id) {
         _ if answer.error != ErrorCode::NotLeaderOrFollower || answer.epoch != epoch => None,
         (Some(voter_id), None) => Some(Event::NoLeaderKnownTo { voter_id, epoch }),
@@ -305,7 +305,7 @@ fn news_of_leader(asked: Option<i32>, epoch: i32, answer: &FetchAnswer) -> Optio
 
 /// A change that this node needs in the voter set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Correction {
+enum VoterCorrection {
     /// This voter listens elsewhere, or the leader does not know its directory.
     Update,
     /// This node had another disk when it became a voter.
@@ -315,12 +315,12 @@ enum Correction {
 }
 
 /// Returns what is wrong with the voters for the node `local`, which listens at `endpoint`.
-fn own_vote_correction(voters: &VoterHistory, local: ReplicaKey, endpoint: &VoterEndpoint, auto_join: bool) -> Option<Correction> {
+fn own_vote_correction(voters: &VoterHistory, local: ReplicaKey, endpoint: &VoterEndpoint, auto_join: bool) -> Option<VoterCorrection> {
     let set = voters.latest()?;
     match set.get(local.id) {
-        Some(voter) if voter.key == local => (!voter.endpoints.contains(endpoint)).then_some(Correction::Update),
+        Some(voter) if voter.key == local => (!voter.endpoints.contains(endpoint)).then_some(VoterCorrection::Update),
         _ if !auto_join => None,
-        Some(voter) => Some(Correction::Remove(voter.key)),
-        None => Some(Correction::Add),
+        Some(voter) => Some(VoterCorrection::Remove(voter.key)),
+        None => Some(VoterCorrection::Add),
     }
 }

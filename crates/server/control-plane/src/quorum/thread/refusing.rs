@@ -27,7 +27,7 @@ impl QuorumThread {
             self.first_image_offset = None;
         }
         let commands = self.engine.refuse_leader(self.is_controller, self.clock.monotonic_ms());
-        self.carry_out(commands)?;
+        self.execute_commands(commands)?;
         self.refused_leaders.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }

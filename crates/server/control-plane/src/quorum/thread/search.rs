@@ -10,7 +10,7 @@ use crate::quorum::messages::Address;
 pub(super) type Server = (Option<i32>, Address);
 
 #[derive(Debug, Default, Clone, Copy)]
-pub(super) struct Search {
+pub(super) struct LeaderDiscovery {
     /// The round-robin counter for servers other than the leader.
     turn: usize,
     /// How many fetches in a row got no answer; 0 if the leader is to be asked.
@@ -18,10 +18,10 @@ pub(super) struct Search {
     has_asked_leader: bool,
 }
 
-impl Search {
+impl LeaderDiscovery {
     /// Returns the search for another leader or epoch, which goes on with the next server.
-    pub(super) fn restarted(self) -> Search {
-        Search { turn: self.turn, ..Search::default() }
+    pub(super) fn restarted(self) -> LeaderDiscovery {
+        LeaderDiscovery { turn: self.turn, ..LeaderDiscovery::default() }
     }
 
     /// Returns the server to ask now, and whether it is `leader`.
@@ -66,7 +66,7 @@ mod tests {
     fn asked(answering: &[u16], count: usize) -> Vec<u16> {
         let server = |id: Option<i32>, port: u16| (id, ("host".to_owned(), port));
         let servers = || (1..=3).map(|port| server(Some(port.into()), port)).chain((1..=3).map(|port| server(None, port)));
-        let mut search = Search::default();
+        let mut search = LeaderDiscovery::default();
         let ask = |_| {
             let ((_, (_, port)), is_leader) = search.next(Some(server(Some(1), 1)), servers()).expect("a server");
             if answering.contains(&port) {

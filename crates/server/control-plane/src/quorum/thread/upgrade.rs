@@ -9,12 +9,12 @@ use ottla_log::raft::log::RaftLogError;
 
 use super::QuorumThread;
 use crate::quorum::QuorumError;
-use crate::quorum::active::Controlling;
+use crate::quorum::active::ControllerState;
 
 impl QuorumThread {
     /// Upgrades kraft.version if `operation` asks for that and will succeed as a whole.
     pub(super) fn maybe_upgrade_kraft_version(&mut self, operation: &Operation) -> Result<(), QuorumError> {
-        let (Operation::UpdateFeatures(request), Controlling::Active(active), None) = (operation, &mut self.controlling, &self.closing)
+        let (Operation::UpdateFeatures(request), ControllerState::Active(active), None) = (operation, &mut self.controlling, &self.closing)
         else {
             return Ok(());
         };
@@ -23,9 +23,9 @@ impl QuorumThread {
         }
         let commands = self.engine.upgrade_kraft_version().map_err(RaftLogError::Failed)?;
         tracing::info!("upgrading kraft.version to 1: from now on the metadata log names the voters, not controller.quorum.voters");
-        self.carry_out(commands)?;
+        self.execute_commands(commands)?;
         // A client that has the answer must find the new level in ApiVersions.
-        self.tell_leader();
+        self.publish_leader();
         Ok(())
     }
 }

@@ -37,7 +37,7 @@ impl GroupShard {
         let mut effects = Effects { replay: true, ..Effects::default() };
         let group_id = request.group_id.clone();
         let result = self.hold(&group_id).and_then(|mut held| {
-            let result = self.join_in(now, client, request, waiter, &mut held.group, &mut effects);
+            let result = self.apply_classic_join(now, client, request, waiter, &mut held.group, &mut effects);
             self.release(now, held, result.is_ok(), &mut effects);
             result
         });
@@ -47,7 +47,7 @@ impl GroupShard {
         })
     }
 
-    fn join_in(
+    fn apply_classic_join(
         &mut self,
         now: Now,
         client: &ClientContext,
@@ -174,11 +174,11 @@ impl GroupShard {
 
     /// Handles a SyncGroup for a consumer group, which returns the classic member's partitions.
     pub(in crate::group) fn sync_consumer_group(&mut self, now: Now, request: &SyncGroupRequest) -> SyncGroupResponse {
-        self.sync_in(now, request)
+        self.apply_classic_sync(now, request)
             .unwrap_or_else(|error| SyncGroupResponse { error_code: error.error.code(), ..SyncGroupResponse::default() })
     }
 
-    fn sync_in(&mut self, now: Now, request: &SyncGroupRequest) -> Result<SyncGroupResponse, GroupError> {
+    fn apply_classic_sync(&mut self, now: Now, request: &SyncGroupRequest) -> Result<SyncGroupResponse, GroupError> {
         let group = self.consumer_group(&request.group_id)?;
         let member = classic_member(group, &request.member_id, request.group_instance_id.as_deref(), request.generation_id)?;
         let protocol = member.classic_protocol();

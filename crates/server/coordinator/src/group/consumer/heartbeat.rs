@@ -119,12 +119,12 @@ impl GroupShard {
         let mut effects = Effects { replay: true, ..Effects::default() };
         let group_id = request.group_id.clone();
         let mut held = self.hold_or_create(&group_id, request.member_epoch == 0, &mut effects.records)?;
-        let result = self.heartbeat_in(now, client, request, &mut held.group, &mut effects);
+        let result = self.apply_heartbeat(now, client, request, &mut held.group, &mut effects);
         self.release(now, held, result.is_ok(), &mut effects);
         Ok((result?, effects))
     }
 
-    fn heartbeat_in(
+    fn apply_heartbeat(
         &mut self,
         now: Now,
         client: &ClientContext,
@@ -322,7 +322,7 @@ impl GroupShard {
             if !next.uses_classic_protocol() {
                 let key = TimerKey::Rebalance { group_id: group.group_id().to_owned(), member_id: next.member_id.clone() };
                 if next.state == MemberState::UnrevokedPartitions {
-                    let action = TimerAction::LeaveEpoch { member_epoch: next.member_epoch };
+                    let action = TimerAction::FenceIfInEpoch { member_epoch: next.member_epoch };
                     self.timers.schedule(update.now, key, i64::from(next.rebalance_timeout_ms), action);
                 } else {
                     self.timers.cancel(&key);
@@ -366,12 +366,12 @@ impl GroupShard {
     pub(super) fn fence_consumer_members(&mut self, now: Now, group_id: &str, member_ids: &[String]) -> Result<Effects, GroupError> {
         let mut effects = Effects { replay: true, ..Effects::default() };
         let held = self.hold(group_id)?;
-        let result = self.fence_in(now, &held.group, member_ids, &mut effects);
+        let result = self.fence_members(now, &held.group, member_ids, &mut effects);
         self.release(now, held, true, &mut effects);
         result.map(|()| effects)
     }
 
-    fn fence_in(&mut self, now: Now, group: &ConsumerGroup, member_ids: &[String], effects: &mut Effects) -> Result<(), GroupError> {
+    fn fence_members(&mut self, now: Now, group: &ConsumerGroup, member_ids: &[String], effects: &mut Effects) -> Result<(), GroupError> {
         let group_id = group.group_id();
         let members: Vec<&ConsumerGroupMember> = member_ids.iter().filter_map(|id| group.member(id)).collect();
         if members.is_empty() {
@@ -429,7 +429,7 @@ impl GroupShard {
             self.timers.schedule(now, key, i64::from(session_timeout_ms), TimerAction::Fence);
             if member.state == MemberState::UnrevokedPartitions {
                 let key = TimerKey::Rebalance { group_id: group_id.to_owned(), member_id: member.member_id.clone() };
-                let action = TimerAction::LeaveEpoch { member_epoch: member.member_epoch };
+                let action = TimerAction::FenceIfInEpoch { member_epoch: member.member_epoch };
                 self.timers.schedule(now, key, i64::from(member.rebalance_timeout_ms), action);
             }
         }
@@ -446,12 +446,12 @@ fn target_of(group: &ConsumerGroup, member: &ConsumerGroupMember) -> TopicPartit
 
 /// The epoch and the partitions that a member reports, or `None` for classic members, whose
 /// generation is checked elsewhere.
-type SaidEpoch<'a> = Option<(i32, Option<&'a TopicPartitions>)>;
+type ReportedEpoch<'a> = Option<(i32, Option<&'a TopicPartitions>)>;
 
 pub(super) fn dynamic_member(
     group: &ConsumerGroup,
     member_id: &str,
-    epoch: SaidEpoch<'_>,
+    epoch: ReportedEpoch<'_>,
     is_joining: bool,
 ) -> Result<ConsumerGroupMember, GroupError> {
     let member = match group.member(member_id) {
@@ -465,7 +465,7 @@ pub(super) fn dynamic_member(
 pub(super) fn static_member(
     group: &ConsumerGroup,
     member_id: &str,
-    epoch: SaidEpoch<'_>,
+    epoch: ReportedEpoch<'_>,
     instance: &str,
     is_joining: bool,
     effects: &mut Vec<GroupRecord>,
@@ -517,7 +517,7 @@ pub(super) fn known_static_member<'a>(
 
 /// Checks a member's epoch. It may be one epoch behind, because a response was lost, if it owns
 /// only partitions that are assigned to it.
-fn check_epoch(member: &ConsumerGroupMember, epoch: SaidEpoch<'_>) -> Result<(), GroupError> {
+fn check_epoch(member: &ConsumerGroupMember, epoch: ReportedEpoch<'_>) -> Result<(), GroupError> {
     let Some((epoch, owned)) = epoch else { return Ok(()) };
     let owns_only_assigned = || {
         owned.is_some_and(|owned| {

@@ -26,13 +26,13 @@ use crate::group::{
 use crate::timers::Now;
 
 /// A consumer group moved out of the shard for one operation, so that both can be borrowed.
-pub(super) struct HeldGroup {
+pub(super) struct DetachedGroup {
     pub(super) group: Box<ConsumerGroup>,
-    origin: Origin,
+    origin: GroupOrigin,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
+enum GroupOrigin {
     /// The group returns to the shard after the operation.
     Shard,
     /// The operation's records create the group.
@@ -42,10 +42,10 @@ enum Origin {
 }
 
 impl GroupShard {
-    pub(super) fn hold(&mut self, group_id: &str) -> Result<HeldGroup, GroupError> {
+    pub(super) fn hold(&mut self, group_id: &str) -> Result<DetachedGroup, GroupError> {
         self.consumer_group(group_id)?;
         match self.groups.remove(group_id) {
-            Some(Group::Consumer(group)) => Ok(HeldGroup { group, origin: Origin::Shard }),
+            Some(Group::Consumer(group)) => Ok(DetachedGroup { group, origin: GroupOrigin::Shard }),
             // The condition above has checked this.
             _ => Err(GroupError::not_found(format!("Group {group_id} is not a consumer group."))),
         }
@@ -53,50 +53,50 @@ impl GroupShard {
 
     /// Returns the group for a member's heartbeat. With `create` the group may be created or
     /// converted from a classic one; `records` gets the records for that.
-    pub(super) fn hold_or_create(&mut self, group_id: &str, create: bool, records: &mut Vec<GroupRecord>) -> Result<HeldGroup, GroupError> {
-        let new = |origin| HeldGroup { group: Box::new(ConsumerGroup::new(group_id)), origin };
+    pub(super) fn hold_or_create(&mut self, group_id: &str, create: bool, records: &mut Vec<GroupRecord>) -> Result<DetachedGroup, GroupError> {
+        let new = |origin| DetachedGroup { group: Box::new(ConsumerGroup::new(group_id)), origin };
         match self.groups.get(group_id) {
             Some(Group::Consumer(_)) => self.hold(group_id),
-            None if create => Ok(new(Origin::New)),
+            None if create => Ok(new(GroupOrigin::New)),
             None => Err(GroupError::not_found(format!("Consumer group {group_id} not found."))),
             Some(Group::Classic(group)) if create && group.is_in(ClassicGroupState::Empty) => {
                 records.push(group_metadata_tombstone(group_id));
-                Ok(new(Origin::New))
+                Ok(new(GroupOrigin::New))
             }
             Some(Group::Classic(group)) if create => {
                 self.check_upgrade(group)?;
-                let Some(Group::Classic(group)) = self.groups.get(group_id) else { return Ok(new(Origin::New)) };
+                let Some(Group::Classic(group)) = self.groups.get(group_id) else { return Ok(new(GroupOrigin::New)) };
                 let mut upgraded = consumer_group_of(group, &self.topics)?;
                 upgraded.common.metadata_hash = self.topics.group_hash(upgraded.common.subscribed_topics().names());
                 records.push(group_metadata_tombstone(group_id));
                 records::whole_group(&upgraded, records);
-                Ok(HeldGroup { group: Box::new(upgraded), origin: Origin::ClassicGroup })
+                Ok(DetachedGroup { group: Box::new(upgraded), origin: GroupOrigin::ClassicGroup })
             }
             Some(_) => Err(GroupError::not_found(format!("Group {group_id} is not a consumer group."))),
         }
     }
 
     /// Releases a group from [`GroupShard::hold`]. `done` means its records will be written.
-    pub(super) fn release(&mut self, now: Now, held: HeldGroup, done: bool, effects: &mut Effects) {
+    pub(super) fn release(&mut self, now: Now, held: DetachedGroup, done: bool, effects: &mut Effects) {
         let group_id = held.group.group_id().to_owned();
         match held.origin {
-            Origin::Shard => {
+            GroupOrigin::Shard => {
                 self.groups.insert(group_id, Group::Consumer(held.group));
             }
-            Origin::ClassicGroup if done => {
+            GroupOrigin::ClassicGroup if done => {
                 tracing::info!(group = group_id, "classic group becomes a consumer group");
-                self.answer_all_classic_members(&group_id, ErrorCode::RebalanceInProgress, effects);
+                self.fail_parked_requests(&group_id, ErrorCode::RebalanceInProgress, effects);
                 for member in held.group.members() {
                     let session_timeout_ms = member.classic.as_ref().map_or(0, |classic| classic.session_timeout_ms);
                     self.schedule_session(now, &group_id, &member.member_id, session_timeout_ms);
                 }
             }
-            Origin::ClassicGroup | Origin::New => {}
+            GroupOrigin::ClassicGroup | GroupOrigin::New => {}
         }
     }
 
     /// Fails all parked JoinGroup and SyncGroup requests, so that their members rejoin.
-    fn answer_all_classic_members(&mut self, group_id: &str, error: ErrorCode, effects: &mut Effects) {
+    fn fail_parked_requests(&mut self, group_id: &str, error: ErrorCode, effects: &mut Effects) {
         let Some(Group::Classic(group)) = self.groups.get_mut(group_id) else { return };
         for member_id in group.member_ids() {
             group.complete_join(&member_id, classic_group::join_error(&member_id, error), effects);

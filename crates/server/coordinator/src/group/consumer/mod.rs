@@ -281,11 +281,11 @@ impl ConsumerGroup {
         let mut assignors = self.server_assignors.clone();
         old.server_assignor.iter().for_each(|assignor| decrement(&mut assignors, assignor));
         new.server_assignor.iter().for_each(|assignor| increment(&mut assignors, assignor));
-        most_wanted(&assignors)
+        most_requested(&assignors)
     }
 
     pub fn preferred_assignor(&self) -> Option<String> {
-        most_wanted(&self.server_assignors)
+        most_requested(&self.server_assignors)
     }
 
     fn are_all_classic_except(&self, members: &[&ConsumerGroupMember]) -> bool {
@@ -317,7 +317,7 @@ impl ConsumerGroup {
     }
 }
 
-fn most_wanted(assignors: &BTreeMap<String, usize>) -> Option<String> {
+fn most_requested(assignors: &BTreeMap<String, usize>) -> Option<String> {
     let most = assignors.values().max()?;
     assignors.iter().find(|&(_, count)| count == most).map(|(name, _)| name.clone())
 }

@@ -75,7 +75,7 @@ impl GroupShard {
             Some(_) => return Err(GroupError::not_found(format!("Group {group_id} is not a share group."))),
             None if is_joining => {
                 let mut group = ShareGroup::new(&group_id);
-                return self.share_heartbeat_in(now, client, request, &mut group);
+                return self.apply_share_heartbeat(now, client, request, &mut group);
             }
             None => return Err(GroupError::not_found(format!("Share group {group_id} not found."))),
         }
@@ -83,12 +83,12 @@ impl GroupShard {
         let Some(Group::Share(mut group)) = self.groups.remove(&group_id) else {
             return Err(GroupError::not_found(format!("Share group {group_id} not found.")));
         };
-        let result = self.share_heartbeat_in(now, client, request, &mut group);
+        let result = self.apply_share_heartbeat(now, client, request, &mut group);
         self.groups.insert(group_id, Group::Share(group));
         result
     }
 
-    fn share_heartbeat_in(
+    fn apply_share_heartbeat(
         &mut self,
         now: Now,
         client: &ClientContext,

@@ -150,7 +150,7 @@ fn partitions_are_assigned_once_their_states_are_initialized() {
 }
 
 #[test]
-fn an_initialization_that_failed_or_was_lost_is_asked_for_again() {
+fn failed_or_lost_initialization_is_retried() {
     let mut it = Fixture::new();
     let (response, initialization) = it.beat("a", 0, Some(&["t"]));
     let effects = it.shard.share_state_not_initialized("g", &initialization.expect("one").topic_partitions());
@@ -163,7 +163,7 @@ fn an_initialization_that_failed_or_was_lost_is_asked_for_again() {
 }
 
 #[test]
-fn members_share_partitions_and_more_of_them_than_there_are() {
+fn members_may_outnumber_partitions() {
     let mut it = Fixture::new();
     assert_eq!(it.settle("a", &["u"]).1, partitions(U, &[0]));
     assert_eq!(it.settle("b", &["u"]).1, partitions(U, &[0]));
@@ -172,7 +172,7 @@ fn members_share_partitions_and_more_of_them_than_there_are() {
 }
 
 #[test]
-fn what_a_member_reads_decides_what_it_has() {
+fn assignment_follows_subscription() {
     let mut it = Fixture::new();
     let (epoch, assigned) = it.settle("a", &["t", "u"]);
     assert_eq!(assigned.len(), 2);
@@ -193,7 +193,7 @@ fn a_restart_finds_the_group_as_it_was() {
 }
 
 #[test]
-fn epochs_that_do_not_fit_are_fenced() {
+fn wrong_member_epochs_are_fenced() {
     let mut it = Fixture::new();
     let (response, _) = it.beat("a", 3, None);
     assert_eq!(code(&response), ErrorCode::GroupIdNotFound);
@@ -242,7 +242,7 @@ fn alter(topic: &str, partition_index: i32, start_offset: i64) -> AlterShareGrou
 }
 
 #[test]
-fn offsets_are_set_while_nobody_is_there() {
+fn offsets_can_be_altered_only_in_an_empty_group() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
     let refused = it.shard.alter_share_group_offsets(it.now(), &alter("t", 0, 5)).expect_err("a member");
@@ -312,7 +312,7 @@ fn deleted_topics_are_forgotten() {
 }
 
 #[test]
-fn a_topic_that_grows_is_initialized_and_assigned_further() {
+fn added_partitions_are_initialized_and_assigned() {
     let mut it = Fixture::new();
     let (epoch, _) = it.settle("a", &["u"]);
     let image = image(&[("t", T, 2), ("u", U, 3)]);
@@ -326,7 +326,7 @@ fn a_topic_that_grows_is_initialized_and_assigned_further() {
 }
 
 #[test]
-fn descriptions_name_topics_that_exist() {
+fn describe_omits_deleted_topics() {
     let mut it = Fixture::new();
     it.settle("a", &["t"]);
     let described = it.shard.describe_share_group("g");

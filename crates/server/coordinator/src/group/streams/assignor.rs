@@ -30,7 +30,7 @@ pub struct AssignmentMember {
 
 /// What a member has reported about its process.
 #[derive(Debug)]
-pub(super) struct Hints<'a> {
+pub(super) struct PlacementHints<'a> {
     /// The changelog offsets of the task state on the member's disk.
     pub(super) offsets: Option<&'a OffsetSums>,
     /// Its value for each of the group's rack tags.
@@ -51,7 +51,7 @@ pub fn assign(
 /// Works like [`assign`], with hints by member id.
 pub(super) fn assign_with_hints(
     members: &BTreeMap<String, AssignmentMember>,
-    hints: &BTreeMap<&str, Hints<'_>>,
+    hints: &BTreeMap<&str, PlacementHints<'_>>,
     subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
     standby_replicas: usize,
 ) -> Option<(BTreeMap<String, Tasks>, usize)> {
@@ -155,7 +155,7 @@ impl Quota {
 
 /// Priority queues of processes by load and of their members by task count. Must be rebuilt after
 /// tasks are assigned by other means.
-struct Queue {
+struct LoadQueue {
     processes: BTreeSet<(Load, usize)>,
     members: HashMap<usize, BTreeSet<(usize, usize)>>,
 }
@@ -183,7 +183,7 @@ struct StateCopy {
 impl Assignor {
     fn new(
         specs: &BTreeMap<String, AssignmentMember>,
-        hints: &BTreeMap<&str, Hints<'_>>,
+        hints: &BTreeMap<&str, PlacementHints<'_>>,
         subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
         standby_replicas: usize,
     ) -> Assignor {
@@ -236,7 +236,7 @@ impl Assignor {
 
     /// Returns a predicate for the processes eligible for a task's next standby: those without a
     /// copy of it that add the most rack diversity.
-    fn may_stand_by<'a>(&'a self, task: &'a TaskId) -> impl Fn(&Process) -> bool + 'a {
+    fn standby_filter<'a>(&'a self, task: &'a TaskId) -> impl Fn(&Process) -> bool + 'a {
         let compared = if self.has_racks { self.processes.as_slice() } else { &[] };
         let (holders, free): (Vec<&Process>, Vec<&Process>) = compared.iter().partition(|process| process.assigned.contains(task));
         let new_racks = move |process: &Process| {
@@ -249,13 +249,13 @@ impl Assignor {
 
     /// Returns a member that has the task's state and may keep it as a standby.
     fn sticky_standby(&self, task: &TaskId) -> Option<usize> {
-        let allowed = self.may_stand_by(task);
-        let fits = |&member: &usize| allowed(self.process_of(member)) && self.has_room(member, &self.total_quota);
+        let allowed = self.standby_filter(task);
+        let fits = |&member: &usize| allowed(self.process_of(member)) && self.is_below_quota(member, &self.total_quota);
         self.previous_active.get(task).copied().filter(fits).or_else(|| self.least_loaded_copy(task, &allowed).filter(fits))
     }
 
-    fn least_loaded_for_standby(&self, queue: &Queue, task: &TaskId) -> Option<usize> {
-        let allowed = self.may_stand_by(task);
+    fn least_loaded_for_standby(&self, queue: &LoadQueue, task: &TaskId) -> Option<usize> {
+        let allowed = self.standby_filter(task);
         queue.processes.iter().map(|&(_, process)| process).find(|&process| allowed(&self.processes[process]))
     }
 
@@ -278,7 +278,7 @@ impl Assignor {
         self.total_quota.given(count);
     }
 
-    fn has_room(&self, member: usize, quota: &Quota) -> bool {
+    fn is_below_quota(&self, member: usize, quota: &Quota) -> bool {
         self.members[member].task_count < quota.per_member
     }
 
@@ -287,11 +287,11 @@ impl Assignor {
         // a part of its range.
         tasks.shared_sort_by_cached_key(by_partition);
         tasks.retain(|task| {
-            let previous = self.previous_active.get(task).copied().filter(|&member| self.has_room(member, &self.active_quota));
+            let previous = self.previous_active.get(task).copied().filter(|&member| self.is_below_quota(member, &self.active_quota));
             previous.inspect(|&member| self.give(member, task, true)).is_none()
         });
         tasks.retain(|task| {
-            let previous = self.least_loaded_copy(task, &|_| true).filter(|&member| self.has_room(member, &self.active_quota));
+            let previous = self.least_loaded_copy(task, &|_| true).filter(|&member| self.is_below_quota(member, &self.active_quota));
             previous.inspect(|&member| self.give(member, task, true)).is_none()
         });
         tasks.shared_sort();
@@ -340,12 +340,12 @@ impl Assignor {
         })
     }
 
-    fn queue(&self) -> Queue {
+    fn queue(&self) -> LoadQueue {
         let processes = self.processes.iter().enumerate().map(|(place, process)| (process.load(), place)).collect();
-        Queue { processes, members: HashMap::new() }
+        LoadQueue { processes, members: HashMap::new() }
     }
 
-    fn give_to_least_loaded(&mut self, queue: &mut Queue, process: usize, task: &TaskId, active: bool) {
+    fn give_to_least_loaded(&mut self, queue: &mut LoadQueue, process: usize, task: &TaskId, active: bool) {
         queue.processes.remove(&(self.processes[process].load(), process));
         let members = queue.members.entry(process).or_insert_with(|| {
             let members = self.processes[process].members.iter();
@@ -403,7 +403,7 @@ mod tests {
     }
 
     /// Returns the members with the tasks from `assignment` as their previous ones.
-    fn afterwards(
+    fn with_previous_tasks(
         members: &BTreeMap<String, AssignmentMember>,
         assignment: &BTreeMap<String, Tasks>,
     ) -> BTreeMap<String, AssignmentMember> {
@@ -433,11 +433,11 @@ mod tests {
     }
 
     #[test]
-    fn who_joins_takes_only_a_fair_share() {
+    fn new_member_takes_only_a_fair_share() {
         let topology = subtopologies(&[("0", 6, false)]);
         let two = members(&[("a", "p"), ("b", "q")]);
         let (before, _) = assign(&two, &topology, 0).expect("members");
-        let mut three = afterwards(&two, &before);
+        let mut three = with_previous_tasks(&two, &before);
         three.extend(members(&[("c", "r")]));
         let (after, _) = assign(&three, &topology, 0).expect("members");
         for id in ["a", "b"] {
@@ -452,20 +452,20 @@ mod tests {
         let two = members(&[("a", "p"), ("b", "q")]);
         let (before, _) = assign(&two, &topology, 1).expect("members");
         assert_eq!(before["a"].standby, before["b"].active);
-        let mut left = afterwards(&two, &before);
+        let mut left = with_previous_tasks(&two, &before);
         left.remove("b");
         let (after, unplaced) = assign(&left, &topology, 1).expect("members");
         assert_eq!((after["a"].active.clone(), after["a"].standby.is_empty(), unplaced), (sets(&[("0", &[0, 1])]), true, 2));
     }
 
     #[test]
-    fn tasks_without_state_have_no_copies() {
+    fn stateless_tasks_have_no_standbys() {
         let (assignment, unplaced) = assign(&members(&[("a", "p"), ("b", "q")]), &subtopologies(&[("0", 4, false)]), 2).expect("members");
         assert!(unplaced == 0 && assignment.values().all(|tasks| tasks.standby.is_empty()));
     }
 
     #[test]
-    fn nobody_can_be_given_a_task_when_there_is_nobody() {
+    fn assignment_fails_without_members() {
         assert_eq!(assign(&BTreeMap::new(), &subtopologies(&[("0", 1, false)]), 0), None);
     }
 
@@ -475,7 +475,7 @@ mod tests {
         assert_eq!(given, task_ids(topology, false));
     }
 
-    fn copies_never_meet_in_a_process(members: &BTreeMap<String, AssignmentMember>, assignment: &BTreeMap<String, Tasks>) {
+    fn no_process_has_a_task_twice(members: &BTreeMap<String, AssignmentMember>, assignment: &BTreeMap<String, Tasks>) {
         let mut seen = HashSet::new();
         for (id, tasks) in assignment {
             for task in ids(&tasks.active).chain(ids(&tasks.standby)) {
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn random_groups_keep_the_rules() {
+    fn random_groups_keep_assignment_invariants() {
         for seed in 0..300 {
             let mut random = Random::new(seed);
             let topology = subtopologies(&[("0", 1 + random.below(12) as i32, true), ("1", 1 + random.below(12) as i32, false)]);
@@ -514,16 +514,16 @@ mod tests {
                 }
                 let (assignment, unplaced) = assign(&current, &topology, replicas).unwrap_or_else(|| panic!("seed {seed}"));
                 each_active_task_has_one_owner(&topology, &assignment);
-                copies_never_meet_in_a_process(&current, &assignment);
+                no_process_has_a_task_twice(&current, &assignment);
                 active_tasks_are_shared(&assignment);
                 let processes = current.values().map(|member| &member.process_id).collect::<BTreeSet<_>>().len();
                 let stateful = task_ids(&topology, true).len();
                 assert_eq!(unplaced, stateful * replicas.saturating_sub(processes - 1), "seed {seed}");
-                current = afterwards(&current, &assignment);
+                current = with_previous_tasks(&current, &assignment);
                 // Balancing processes may still move tasks within one. Then nothing moves.
                 let settled = |current: &BTreeMap<String, AssignmentMember>| {
                     let next = assign(current, &topology, replicas).unwrap_or_else(|| panic!("seed {seed}")).0;
-                    (next.values().map(|tasks| tasks.active.clone()).collect::<Vec<_>>(), afterwards(current, &next))
+                    (next.values().map(|tasks| tasks.active.clone()).collect::<Vec<_>>(), with_previous_tasks(current, &next))
                 };
                 let (first, once) = settled(&current);
                 let (second, twice) = settled(&once);

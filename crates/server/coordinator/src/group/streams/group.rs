@@ -221,7 +221,7 @@ impl StreamsGroup {
     }
 
     /// Drops the task offsets of non-members, whose join records never reached the log.
-    pub(super) fn forget_offsets_of_strangers(&mut self) {
+    pub(super) fn drop_non_member_offsets(&mut self) {
         self.task_offsets.retain(|member_id, _| self.members.contains_key(member_id));
     }
 

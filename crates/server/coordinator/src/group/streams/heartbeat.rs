@@ -14,7 +14,7 @@ use ottla_wire::protocol::messages::streams_group_heartbeat_request::{TaskIds, T
 use ottla_wire::protocol::messages::streams_group_heartbeat_response::Status;
 use ottla_wire::protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
-use super::assignor::{self, AssignmentMember, Hints};
+use super::assignor::{self, AssignmentMember, PlacementHints};
 use super::endpoints;
 use super::group::MetadataDeadline;
 use super::identity;
@@ -23,7 +23,7 @@ use super::member::{MemberState, StreamsGroupMember, UserEndpoint};
 use super::reconcile;
 use super::records;
 use super::task_offsets::TaskOffsets;
-use super::tasks::{Tasks, answered};
+use super::tasks::{Tasks, to_response};
 use super::topology::{StreamsTopology, topology_value};
 use super::{StreamsError, StreamsGroup};
 use crate::group::modern::{LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, METADATA_REFRESH_INTERVAL_MS};
@@ -106,7 +106,7 @@ pub fn validate_streams_group_heartbeat(request: &StreamsGroupHeartbeatRequest) 
 }
 
 /// The group of a heartbeat, taken out of the shard during the operation.
-struct Held {
+struct DetachedGroup {
     group: Box<StreamsGroup>,
     /// Whether the group returns to the shard. A new group is created by its records.
     is_persisted: bool,
@@ -151,8 +151,8 @@ impl GroupShard {
 
     /// Takes the group out of the shard. With `create` a missing group is created; the records then
     /// also remove an empty classic group of the same name.
-    fn hold_streams_group(&mut self, group_id: &str, create: Option<&mut Vec<GroupRecord>>) -> Result<Held, StreamsError> {
-        let new = || Held { group: Box::new(StreamsGroup::new(group_id)), is_persisted: false };
+    fn hold_streams_group(&mut self, group_id: &str, create: Option<&mut Vec<GroupRecord>>) -> Result<DetachedGroup, StreamsError> {
+        let new = || DetachedGroup { group: Box::new(StreamsGroup::new(group_id)), is_persisted: false };
         let not_found = |message: String| Err(StreamsError::new(ErrorCode::GroupIdNotFound, &message));
         match (self.groups.get(group_id), create) {
             (None, Some(_)) => Ok(new()),
@@ -163,14 +163,14 @@ impl GroupShard {
                 Ok(new())
             }
             (Some(Group::Streams(_)), _) => match self.groups.remove(group_id) {
-                Some(Group::Streams(group)) => Ok(Held { group, is_persisted: true }),
+                Some(Group::Streams(group)) => Ok(DetachedGroup { group, is_persisted: true }),
                 _ => not_found(format!("Streams group {group_id} not found.")),
             },
             (Some(_), _) => not_found(format!("Group {group_id} is not a streams group.")),
         }
     }
 
-    fn release_streams_group(&mut self, held: Held) {
+    fn release_streams_group(&mut self, held: DetachedGroup) {
         if held.is_persisted {
             self.groups.insert(held.group.group_id.clone(), Group::Streams(held.group));
         }
@@ -181,7 +181,7 @@ impl GroupShard {
         now: Now,
         client: &ClientContext,
         request: StreamsGroupHeartbeatRequest,
-        held: &mut Held,
+        held: &mut DetachedGroup,
         records: &mut Vec<GroupRecord>,
     ) -> Result<StreamsHeartbeatAnswer, StreamsError> {
         let group = held.group.as_mut();
@@ -189,9 +189,9 @@ impl GroupShard {
         let is_joining = request.member_epoch == 0;
         let owned = Tasks::from_request(&request);
         let member = if is_joining {
-            identity::joining(group, &request, self.config.streams_max_size, records)?
+            identity::joining_member(group, &request, self.config.streams_max_size, records)?
         } else {
-            identity::known(group, &request)?.clone()
+            identity::existing_member(group, &request)?.clone()
         };
         check_epoch(&member, request.member_epoch, owned.as_ref())?;
 
@@ -201,7 +201,7 @@ impl GroupShard {
         if updated != member {
             records.push(records::member_metadata(group_id, &updated));
             // A static member that returns from another address causes no rebalance.
-            bump = request.instance_id.is_none() || !updated.is_placed_like(&member);
+            bump = request.instance_id.is_none() || !updated.has_same_placement(&member);
         }
 
         // Check the topology.
@@ -275,15 +275,15 @@ impl GroupShard {
             task_offset_interval_ms: self.streams_task_offset_interval_ms(group_id),
             ..Default::default()
         };
-        let is_news = member.assigned != updated.assigned;
+        let has_changed = member.assigned != updated.assigned;
         // The response with these tasks may have been lost.
         let is_other = owned.is_some_and(|owned| owned != updated.assigned.without_epochs());
-        if is_joining || is_news || is_other {
-            response.active_tasks = Some(answered(&updated.assigned.active_sets()));
-            response.standby_tasks = Some(answered(&updated.assigned.standby));
-            response.warmup_tasks = Some(answered(&updated.assigned.warmup));
+        if is_joining || has_changed || is_other {
+            response.active_tasks = Some(to_response(&updated.assigned.active_sets()));
+            response.standby_tasks = Some(to_response(&updated.assigned.standby));
+            response.warmup_tasks = Some(to_response(&updated.assigned.warmup));
         }
-        if member.user_endpoint != updated.user_endpoint || (is_news && updated.user_endpoint.is_some()) {
+        if member.user_endpoint != updated.user_endpoint || (has_changed && updated.user_endpoint.is_some()) {
             group.endpoint_information_epoch = group.endpoint_information_epoch.wrapping_add(1);
         }
         if group.endpoint_information_epoch != request.endpoint_information_epoch {
@@ -416,7 +416,7 @@ impl GroupShard {
     fn schedule_streams_rebalance_timeout(&mut self, now: Now, group_id: &str, member: &StreamsGroupMember) {
         let key = TimerKey::Rebalance { group_id: group_id.to_owned(), member_id: member.member_id.clone() };
         if member.state == MemberState::UnrevokedTasks {
-            let action = TimerAction::LeaveEpoch { member_epoch: member.member_epoch };
+            let action = TimerAction::FenceIfInEpoch { member_epoch: member.member_epoch };
             self.timers.schedule(now, key, i64::from(member.rebalance_timeout_ms), action);
         } else {
             self.timers.cancel(&key);
@@ -431,7 +431,7 @@ impl GroupShard {
         if request.shutdown_application {
             group.request_shutdown(&request.member_id);
         }
-        let member = identity::known(group, request)?;
+        let member = identity::existing_member(group, request)?;
         tracing::info!(group = request.group_id, member = request.member_id, "member left the streams group");
         let response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
@@ -440,7 +440,7 @@ impl GroupShard {
             ..Default::default()
         };
         let records = if request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH {
-            vec![records::current_assignment(&request.group_id, &identity::away(member))]
+            vec![records::current_assignment(&request.group_id, &identity::temporarily_left(member))]
         } else {
             self.remove_streams_member(&request.group_id, &request.member_id)
         };
@@ -578,7 +578,7 @@ fn note_task_offsets(
     if request.task_offsets.is_some() || request.task_end_offsets.is_some() {
         let offsets = group.task_offsets.get(&request.member_id).unwrap_or(&TaskOffsets::default()).after(request, topology)?;
         if request.member_epoch == 0 {
-            group.forget_offsets_of_strangers();
+            group.drop_non_member_offsets();
         }
         group.task_offsets.insert(request.member_id.clone(), offsets);
     }
@@ -653,7 +653,7 @@ fn compute_target(
         let id = &member.member_id;
         members.insert(id.clone(), AssignmentMember { process_id: member.process_id.clone(), previous: member.assigned.without_epochs() });
         let racks = rack_tags(assignment_configs).map(|tag| member.client_tags.get(tag).cloned()).collect();
-        hints.insert(id.as_str(), Hints { offsets: group.task_offsets.get(id).map(|reported| &reported.offsets), racks });
+        hints.insert(id.as_str(), PlacementHints { offsets: group.task_offsets.get(id).map(|reported| &reported.offsets), racks });
     }
     let Some(subtopologies) = configured.ready() else { return Some(members.into_keys().map(|id| (id, Tasks::default())).collect_map()) };
     let standby_replicas = assignment_configs.get(NUM_STANDBY_REPLICAS).and_then(|count| count.parse().ok()).unwrap_or(0);

@@ -12,7 +12,7 @@ use crate::group::modern::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 use crate::group::records::GroupRecord;
 
 /// Looks up the existing member that sent the heartbeat.
-pub(super) fn known<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a StreamsGroupMember, StreamsError> {
+pub(super) fn existing_member<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a StreamsGroupMember, StreamsError> {
     let member_id = &request.member_id;
     let Some(instance) = &request.instance_id else { return group.member(member_id) };
     if let Some(member) = group.members().get(member_id).filter(|member| member.instance_id == request.instance_id) {
@@ -28,7 +28,7 @@ pub(super) fn known<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeat
 }
 
 /// Returns a member that joins. If it replaces a static member, this adds the records for that.
-pub(super) fn joining(
+pub(super) fn joining_member(
     group: &StreamsGroup,
     request: &StreamsGroupHeartbeatRequest,
     max_size: usize,
@@ -65,7 +65,7 @@ pub(super) fn joining(
 }
 
 /// Returns a static member that has stopped. It keeps its tasks until its session expires.
-pub(super) fn away(member: &StreamsGroupMember) -> StreamsGroupMember {
+pub(super) fn temporarily_left(member: &StreamsGroupMember) -> StreamsGroupMember {
     let mut away = member.clone();
     away.member_epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
     away.pending_revocation = AssignedTasks::default();

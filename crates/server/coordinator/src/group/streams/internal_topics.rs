@@ -104,16 +104,16 @@ fn described(topic: &ConfiguredInternalTopic) -> describe_response::TopicInfo {
 }
 
 /// Why a topology cannot be configured.
-enum Obstacle {
+enum ConfigureError {
     /// The topics are wrong. The members get a status and wait.
     Topics(Status),
     /// The topology itself is wrong, and the request fails.
     Topology(StreamsError),
 }
 
-impl From<StreamsError> for Obstacle {
-    fn from(error: StreamsError) -> Obstacle {
-        Obstacle::Topology(error)
+impl From<StreamsError> for ConfigureError {
+    fn from(error: StreamsError) -> ConfigureError {
+        ConfigureError::Topology(error)
     }
 }
 
@@ -128,10 +128,10 @@ pub fn configure(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> Option
                 .then(|| StatusCode::MissingInternalTopics.with(format!("Internal topics are missing: {missing}")));
             Ok(ConfiguredTopology { epoch: topology.epoch, subtopologies: Some(subtopologies), topics_to_create, problem })
         }
-        Err(Obstacle::Topics(problem)) => {
+        Err(ConfigureError::Topics(problem)) => {
             Ok(ConfiguredTopology { epoch: topology.epoch, subtopologies: None, topics_to_create: Vec::new(), problem: Some(problem) })
         }
-        Err(Obstacle::Topology(error)) => Err(error),
+        Err(ConfigureError::Topology(error)) => Err(error),
     }
 }
 
@@ -141,14 +141,14 @@ fn subtopologies_and_missing_topics(
     topology: &StreamsTopology,
     partitions: &dyn Fn(&str) -> Option<i32>,
     copartition_groups: &[BTreeSet<&str>],
-) -> Result<Configured, Obstacle> {
+) -> Result<Configured, ConfigureError> {
     let external = topology.subtopologies.values().flat_map(|subtopology| &subtopology.source_topics);
     let missing: BTreeSet<&str> = external.map(String::as_str).filter(|topic| partitions(topic).is_none()).collect_set();
     if !missing.is_empty() {
         let detail = format!("Source topics {} are missing.", summarize(missing.into_iter()));
-        return Err(Obstacle::Topics(StatusCode::MissingSourceTopics.with(detail)));
+        return Err(ConfigureError::Topics(StatusCode::MissingSourceTopics.with(detail)));
     }
-    let mut counts = Counts { existing: partitions, decided: repartition_counts(topology, partitions)? };
+    let mut counts = PartitionCounts { existing: partitions, decided: repartition_counts(topology, partitions)? };
     enforce_copartitioning(topology, copartition_groups, &mut counts)?;
     decide_changelog_counts(topology, &mut counts)?;
     let mut subtopologies = BTreeMap::new();
@@ -160,12 +160,12 @@ fn subtopologies_and_missing_topics(
 }
 
 /// The number of partitions of existing and future topics.
-struct Counts<'a> {
+struct PartitionCounts<'a> {
     existing: &'a dyn Fn(&str) -> Option<i32>,
     decided: BTreeMap<String, i32>,
 }
 
-impl Counts<'_> {
+impl PartitionCounts<'_> {
     fn get(&self, topic: &str) -> Option<i32> {
         (self.existing)(topic).or_else(|| self.decided.get(topic).copied())
     }
@@ -237,7 +237,7 @@ fn repartition_counts(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> O
     Ok(counts)
 }
 
-fn enforce_copartitioning(topology: &StreamsTopology, groups: &[BTreeSet<&str>], counts: &mut Counts<'_>) -> Result<(), Obstacle> {
+fn enforce_copartitioning(topology: &StreamsTopology, groups: &[BTreeSet<&str>], counts: &mut PartitionCounts<'_>) -> Result<(), ConfigureError> {
     let sources = || topology.subtopologies.values().flat_map(|subtopology| &subtopology.repartition_source_topics);
     let named = |fixed: bool| sources().filter(move |topic| (topic.partitions != 0) == fixed).map(|topic| topic.name.as_str());
     let fixed: BTreeSet<&str> = named(true).collect_set();
@@ -278,8 +278,8 @@ fn enforce_copartitioning(topology: &StreamsTopology, groups: &[BTreeSet<&str>],
     Ok(())
 }
 
-fn incorrectly_partitioned(detail: String) -> Obstacle {
-    Obstacle::Topics(StatusCode::IncorrectlyPartitionedTopics.with(detail))
+fn incorrectly_partitioned(detail: String) -> ConfigureError {
+    ConfigureError::Topics(StatusCode::IncorrectlyPartitionedTopics.with(detail))
 }
 
 fn different_counts(counts: &BTreeMap<&str, i32>) -> String {
@@ -289,7 +289,7 @@ fn different_counts(counts: &BTreeMap<&str, i32>) -> String {
 
 /// Returns the number of a subtopology's tasks, which is the largest number of partitions among the
 /// topics that it reads.
-fn number_of_tasks(subtopology: &Subtopology, counts: &Counts<'_>) -> Result<Option<i32>, StreamsError> {
+fn number_of_tasks(subtopology: &Subtopology, counts: &PartitionCounts<'_>) -> Result<Option<i32>, StreamsError> {
     let mut most = None;
     for topic in source_topics(subtopology) {
         most = most.max(Some(counts.expect(topic)?));
@@ -297,7 +297,7 @@ fn number_of_tasks(subtopology: &Subtopology, counts: &Counts<'_>) -> Result<Opt
     Ok(most)
 }
 
-fn decide_changelog_counts(topology: &StreamsTopology, counts: &mut Counts<'_>) -> Result<(), StreamsError> {
+fn decide_changelog_counts(topology: &StreamsTopology, counts: &mut PartitionCounts<'_>) -> Result<(), StreamsError> {
     let mut changelogs = Vec::new();
     for (id, subtopology) in &topology.subtopologies {
         let tasks = number_of_tasks(subtopology, counts)?
@@ -308,7 +308,7 @@ fn decide_changelog_counts(topology: &StreamsTopology, counts: &mut Counts<'_>) 
     Ok(())
 }
 
-fn configured_subtopology(subtopology: &Subtopology, counts: &Counts<'_>) -> Result<ConfiguredSubtopology, StreamsError> {
+fn configured_subtopology(subtopology: &Subtopology, counts: &PartitionCounts<'_>) -> Result<ConfiguredSubtopology, StreamsError> {
     let topics = |topics: &[TopicInfo]| -> Result<BTreeMap<String, ConfiguredInternalTopic>, StreamsError> {
         topics.iter().map(|topic| Ok((topic.name.clone(), configured_topic(topic, &counts.decided)?))).try_collect_map()
     };
@@ -338,7 +338,7 @@ fn configured_topic(topic: &TopicInfo, decided: &BTreeMap<String, i32>) -> Resul
 fn missing_topics(
     subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
     partitions: &dyn Fn(&str) -> Option<i32>,
-) -> Result<Vec<CreatableTopic>, Obstacle> {
+) -> Result<Vec<CreatableTopic>, ConfigureError> {
     let internal = subtopologies
         .values()
         .flat_map(|subtopology| subtopology.repartition_source_topics.values().chain(subtopology.state_changelog_topics.values()));
@@ -521,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_of_the_topology_fail_the_request() {
+    fn invalid_topology_fails_the_request() {
         let code = |subtopologies| configure(&topology(subtopologies), &lookup(&[("a", 1)])).expect_err("a fault").code;
         let looping = Sub::new("0", &[]).repartition_sources(&[("r", 0)]).sinks(&["r"]);
         assert_eq!(code(vec![looping]), ErrorCode::StreamsInvalidTopology);
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_created_as_the_application_wants_it() {
+    fn internal_topic_is_created_with_requested_settings() {
         let mut subtopology = Sub::new("0", &["a"]).changelogs(&["c", "d"]);
         subtopology.0.state_changelog_topics[0].replication_factor = 3;
         let config = TopicConfig { key: "cleanup.policy".to_owned(), value: "compact".to_owned(), ..Default::default() };

@@ -102,7 +102,7 @@ impl StreamsGroupMember {
     }
 
     /// Returns whether both members are equal in every field that an assignor may use.
-    pub(super) fn is_placed_like(&self, other: &StreamsGroupMember) -> bool {
+    pub(super) fn has_same_placement(&self, other: &StreamsGroupMember) -> bool {
         (self.topology_epoch, &self.rack_id, &self.client_tags, &self.process_id)
             == (other.topology_epoch, &other.rack_id, &other.client_tags, &other.process_id)
     }

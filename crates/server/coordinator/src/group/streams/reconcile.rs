@@ -122,7 +122,7 @@ fn next_assignment(
 
 /// The changes to the tasks of one role.
 #[derive(Default)]
-struct Difference {
+struct TaskDiff {
     kept: TaskSets,
     revoked: TaskSets,
     given: TaskSets,
@@ -130,7 +130,7 @@ struct Difference {
     unreleased: bool,
 }
 
-impl Difference {
+impl TaskDiff {
     /// Assigns and returns the tasks that only change their role, without waiting for revocations.
     fn give_now(&mut self, other_role: &TaskSets) -> TaskSets {
         let converted = take(&mut self.given, other_role);
@@ -139,8 +139,8 @@ impl Difference {
     }
 }
 
-fn difference(current: &TaskSets, target: &TaskSets, is_taken: &dyn Fn(&str, i32) -> bool) -> Difference {
-    let mut difference = Difference::default();
+fn difference(current: &TaskSets, target: &TaskSets, is_taken: &dyn Fn(&str, i32) -> bool) -> TaskDiff {
+    let mut difference = TaskDiff::default();
     let nothing = BTreeSet::new();
     let subtopologies: BTreeSet<&String> = current.keys().chain(target.keys()).collect_set();
     for subtopology in subtopologies {
@@ -167,12 +167,12 @@ mod tests {
 
     /// The active tasks and copies of subtopology 0 by partition, with their processes.
     #[derive(Default)]
-    struct Held {
+    struct TestOwners {
         active: BTreeMap<i32, &'static str>,
         standby: BTreeSet<(i32, &'static str)>,
     }
 
-    impl CurrentTasks for Held {
+    impl CurrentTasks for TestOwners {
         fn active_process(&self, _: &str, partition: i32) -> Option<&str> {
             self.active.get(&partition).copied()
         }
@@ -210,14 +210,14 @@ mod tests {
         }
     }
 
-    fn step(member: &StreamsGroupMember, target_epoch: i32, target: &Tasks, owned: Option<&Tasks>, held: &Held) -> StreamsGroupMember {
+    fn step(member: &StreamsGroupMember, target_epoch: i32, target: &Tasks, owned: Option<&Tasks>, held: &TestOwners) -> StreamsGroupMember {
         reconcile(member, target_epoch, target, owned, held).expect("not fenced")
     }
 
     /// Partitions with their epochs.
-    type Shown = Vec<(i32, i32)>;
+    type PartitionEpochs = Vec<(i32, i32)>;
 
-    fn shows(member: &StreamsGroupMember) -> (MemberState, i32, Shown, Shown) {
+    fn shows(member: &StreamsGroupMember) -> (MemberState, i32, PartitionEpochs, PartitionEpochs) {
         let tasks =
             |tasks: &AssignedTasks| tasks.active.get("0").into_iter().flatten().map(|(&partition, &epoch)| (partition, epoch)).collect();
         (member.state, member.member_epoch, tasks(&member.assigned), tasks(&member.pending_revocation))
@@ -225,14 +225,14 @@ mod tests {
 
     #[test]
     fn free_tasks_are_given_in_the_epoch_of_the_target() {
-        let after = step(&member(MemberState::Stable, 1, &[(0, 1)], &[]), 2, &active(&[0, 1]), None, &Held::default());
+        let after = step(&member(MemberState::Stable, 1, &[(0, 1)], &[]), 2, &active(&[0, 1]), None, &TestOwners::default());
         assert_eq!(shows(&after), (MemberState::Stable, 2, vec![(0, 1), (1, 2)], vec![]));
         assert_eq!(after.previous_member_epoch, 1);
     }
 
     #[test]
     fn a_member_keeps_its_epoch_until_it_has_given_its_tasks_back() {
-        let held = Held::default();
+        let held = TestOwners::default();
         let first = step(&member(MemberState::Stable, 1, &[(0, 1), (1, 1)], &[]), 2, &active(&[0]), None, &held);
         assert_eq!(shows(&first), (MemberState::UnrevokedTasks, 1, vec![(0, 1)], vec![(1, 1)]));
         assert_eq!(step(&first, 2, &active(&[0]), None, &held), first);
@@ -242,31 +242,31 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_back_in_the_same_heartbeat_needs_no_further_step() {
-        let after = step(&member(MemberState::Stable, 1, &[(0, 1), (1, 1)], &[]), 2, &active(&[0]), Some(&active(&[0])), &Held::default());
+    fn already_revoked_tasks_need_no_extra_heartbeat() {
+        let after = step(&member(MemberState::Stable, 1, &[(0, 1), (1, 1)], &[]), 2, &active(&[0]), Some(&active(&[0])), &TestOwners::default());
         assert_eq!(shows(&after), (MemberState::Stable, 2, vec![(0, 1)], vec![]));
     }
 
     #[test]
-    fn a_task_of_another_is_waited_for() {
-        let held = Held { active: BTreeMap::from([(1, "q")]), ..Held::default() };
+    fn member_waits_for_unreleased_task() {
+        let held = TestOwners { active: BTreeMap::from([(1, "q")]), ..TestOwners::default() };
         let waiting = step(&member(MemberState::Stable, 1, &[], &[]), 2, &active(&[0, 1]), None, &held);
         assert_eq!(shows(&waiting), (MemberState::UnreleasedTasks, 2, vec![(0, 2)], vec![]));
-        let done = step(&waiting, 2, &active(&[0, 1]), None, &Held::default());
+        let done = step(&waiting, 2, &active(&[0, 1]), None, &TestOwners::default());
         assert_eq!(shows(&done), (MemberState::Stable, 2, vec![(0, 2), (1, 2)], vec![]));
     }
 
     #[test]
     fn a_process_never_has_two_copies_of_a_task() {
-        let held = Held { standby: BTreeSet::from([(0, "p")]), ..Held::default() };
+        let held = TestOwners { standby: BTreeSet::from([(0, "p")]), ..TestOwners::default() };
         let waiting = step(&member(MemberState::Stable, 1, &[], &[]), 2, &active(&[0]), None, &held);
         assert_eq!(waiting.state, MemberState::UnreleasedTasks);
-        let elsewhere = Held { standby: BTreeSet::from([(0, "q")]), ..Held::default() };
+        let elsewhere = TestOwners { standby: BTreeSet::from([(0, "q")]), ..TestOwners::default() };
         assert_eq!(step(&waiting, 2, &active(&[0]), None, &elsewhere).state, MemberState::Stable);
         let copy = Tasks { standby: sets(&[0]), ..Tasks::default() };
-        let active_here = Held { active: BTreeMap::from([(0, "p")]), ..Held::default() };
+        let active_here = TestOwners { active: BTreeMap::from([(0, "p")]), ..TestOwners::default() };
         assert_eq!(step(&member(MemberState::Stable, 1, &[], &[]), 2, &copy, None, &active_here).state, MemberState::UnreleasedTasks);
-        let active_elsewhere = Held { active: BTreeMap::from([(0, "q")]), ..Held::default() };
+        let active_elsewhere = TestOwners { active: BTreeMap::from([(0, "q")]), ..TestOwners::default() };
         assert_eq!(step(&member(MemberState::Stable, 1, &[], &[]), 2, &copy, None, &active_elsewhere).state, MemberState::Stable);
     }
 
@@ -275,23 +275,23 @@ mod tests {
         let mut copy = member(MemberState::Stable, 1, &[], &[]);
         copy.assigned.standby = sets(&[0]);
         let owned = copy.assigned.without_epochs();
-        let mut held = Held { active: BTreeMap::from([(0, "q")]), standby: BTreeSet::from([(0, "p")]) };
+        let mut held = TestOwners { active: BTreeMap::from([(0, "q")]), standby: BTreeSet::from([(0, "p")]) };
         let waiting = step(&copy, 2, &active(&[0]), Some(&owned), &held);
         assert_eq!((waiting.state, &waiting.assigned), (MemberState::UnreleasedTasks, &copy.assigned));
         held.active.clear();
         let promoted = step(&waiting, 2, &active(&[0]), Some(&owned), &held);
         assert_eq!(promoted.assigned.without_epochs(), active(&[0]));
         // The member has missed its promotion, and loses the task.
-        assert_eq!(step(&promoted, 3, &active(&[]), Some(&owned), &Held::default()).state, MemberState::UnrevokedTasks);
+        assert_eq!(step(&promoted, 3, &active(&[]), Some(&owned), &TestOwners::default()).state, MemberState::UnrevokedTasks);
     }
 
     #[test]
-    fn a_member_in_a_state_of_the_future_starts_over() {
+    fn member_in_unknown_state_starts_over() {
         let strange = member(MemberState::Unknown, 3, &[(0, 1)], &[]);
         for owned in [None, Some(active(&[0]))] {
-            let error = reconcile(&strange, 4, &active(&[0]), owned.as_ref(), &Held::default()).expect_err("fenced");
+            let error = reconcile(&strange, 4, &active(&[0]), owned.as_ref(), &TestOwners::default()).expect_err("fenced");
             assert_eq!(error.code, ErrorCode::FencedMemberEpoch);
         }
-        assert_eq!(step(&strange, 4, &active(&[0]), Some(&Tasks::default()), &Held::default()).state, MemberState::Stable);
+        assert_eq!(step(&strange, 4, &active(&[0]), Some(&Tasks::default()), &TestOwners::default()).state, MemberState::Stable);
     }
 }

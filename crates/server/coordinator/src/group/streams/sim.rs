@@ -44,11 +44,11 @@ impl Sim {
         };
         let topics = BTreeMap::from([("in", TASKS)]);
         let mut sim = Sim { seed, random, h: Harness::with(config), clients: Vec::new(), topics, group_epoch: 0, started: 0, checks: 0 };
-        sim.tell_topics();
+        sim.publish_topics();
         sim
     }
 
-    fn tell_topics(&mut self) {
+    fn publish_topics(&mut self) {
         let topics: Vec<(&str, i32)> = self.topics.iter().map(|(name, partitions)| (*name, *partitions)).collect();
         set_topics(&mut self.h, &topics);
     }
@@ -58,7 +58,7 @@ impl Sim {
             0 => self.restart(),
             1 => {
                 self.topics.remove(CHANGELOG);
-                self.tell_topics();
+                self.publish_topics();
             }
             2 => self.h.shard.config.streams_num_standby_replicas.default = self.random.below(3) as i32,
             3..=5 if self.clients.len() < 8 => self.start_thread(),
@@ -126,7 +126,7 @@ impl Sim {
         for topic in answer.topics_to_create {
             assert_eq!((topic.name.as_str(), topic.num_partitions), (CHANGELOG, TASKS), "seed {}", self.seed);
             self.topics.insert(CHANGELOG, TASKS);
-            self.tell_topics();
+            self.publish_topics();
         }
         answer.response
     }
@@ -138,7 +138,7 @@ impl Sim {
 
     fn restart(&mut self) {
         self.h = self.h.restarted();
-        self.tell_topics();
+        self.publish_topics();
     }
 
     fn group(&self) -> Option<&StreamsGroup> {

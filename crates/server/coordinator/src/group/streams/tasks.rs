@@ -205,7 +205,7 @@ impl AssignedTasks {
 }
 
 /// Converts tasks for the response to a heartbeat.
-pub(super) fn answered(tasks: &TaskSets) -> Vec<heartbeat_response::TaskIds> {
+pub(super) fn to_response(tasks: &TaskSets) -> Vec<heartbeat_response::TaskIds> {
     let id = |(subtopology_id, partitions)| heartbeat_response::TaskIds { subtopology_id, partitions, ..Default::default() };
     lists(tasks).map(id).collect()
 }
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_in_another_role_is_another_thing_to_own() {
+    fn task_ownership_is_per_role() {
         let owned = Tasks { standby: sets(&[("0", &[0])]), ..Tasks::default() };
         assert!(!owned.contains_any(&assigned(1, &[("0", &[0])], &[])));
         assert!(owned.contains_any(&assigned(1, &[], &[("0", &[0, 1])])));

@@ -21,8 +21,8 @@ const SOURCE: i8 = 1;
 const PROCESSOR: i8 = 2;
 const SINK: i8 = 3;
 
-const FIRST_PAUSE_MS: u64 = 30_000;
-const LONGEST_PAUSE_MS: u64 = 3_600_000;
+const INITIAL_BACKOFF_MS: u64 = 30_000;
+const MAX_BACKOFF_MS: u64 = 3_600_000;
 /// The memory for one group's description, which is enough for about 10,000 processors.
 const MAX_BYTES: usize = 4 << 20;
 
@@ -39,7 +39,7 @@ impl Description {
     pub(super) fn ask(&mut self, now: Now) -> bool {
         let is_due = self.stored.is_none() && now.monotonic_ms >= self.ask_at_ms;
         if is_due {
-            self.pause_ms = (self.pause_ms * 2).clamp(FIRST_PAUSE_MS, LONGEST_PAUSE_MS);
+            self.pause_ms = (self.pause_ms * 2).clamp(INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
             self.ask_at_ms = now.monotonic_ms + self.pause_ms;
         }
         is_due

@@ -96,7 +96,7 @@ impl Acknowledged {
         let who = Committer { member_id: member_id.to_owned(), instance: instance.map(str::to_owned) };
         let committers = self.committers.entry((topic.to_owned(), partition)).or_default();
         one_owner_per_partition_and_generation(seed, committers.get(&generation), &who, generation);
-        who_has_lost_a_partition_commits_nothing(seed, committers.range(generation + 1..).next_back(), &who, generation);
+        former_owner_cannot_commit(seed, committers.range(generation + 1..).next_back(), &who, generation);
         committers.insert(generation, who);
     }
 
@@ -120,7 +120,7 @@ fn one_owner_per_partition_and_generation(seed: u64, other: Option<&Committer>, 
 }
 
 /// Invariant: a member cannot commit once another has committed in a later generation.
-fn who_has_lost_a_partition_commits_nothing(seed: u64, later: Option<(&i32, &Committer)>, who: &Committer, generation: i32) {
+fn former_owner_cannot_commit(seed: u64, later: Option<(&i32, &Committer)>, who: &Committer, generation: i32) {
     let is_owner = later.is_none_or(|(_, other)| other.is(who));
     assert!(is_owner, "seed {seed}: {who:?} commits in generation {generation} after {later:?}");
 }

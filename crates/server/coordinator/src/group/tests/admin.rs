@@ -84,7 +84,7 @@ fn a_stable_group_survives_a_restart() {
 }
 
 #[test]
-fn everyone_who_waits_is_told_when_the_partition_moves() {
+fn parked_requests_fail_when_the_coordinator_moves() {
     let mut h = Harness::new();
     let ids = h.stable_group(2);
     let join = h.send_join(h.join_request(&ids[0]));

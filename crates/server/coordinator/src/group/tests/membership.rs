@@ -53,7 +53,7 @@ fn a_group_that_is_created_is_in_the_log_before_anything_else() {
 }
 
 #[test]
-fn a_group_whose_first_record_is_not_stored_goes_again() {
+fn group_is_removed_if_its_first_write_fails() {
     let mut h = Harness::new();
     h.api_version = 3;
     h.held = Some(Vec::new());
@@ -132,7 +132,7 @@ fn the_protocol_most_members_prefer_is_chosen() {
 }
 
 #[test]
-fn a_pending_member_that_never_comes_is_forgotten() {
+fn pending_member_expires_if_it_never_joins() {
     let mut h = Harness::new();
     let id = h.member_id();
     h.advance(10_000);
@@ -224,7 +224,7 @@ fn a_second_member_makes_the_group_rebalance() {
 }
 
 #[test]
-fn who_does_not_rejoin_in_time_is_out() {
+fn member_that_does_not_rejoin_in_time_is_removed() {
     let mut h = Harness::new();
     let ids = h.stable_group(2);
     let waiter = h.send_join(h.join_request(&ids[0]));
@@ -450,7 +450,7 @@ fn a_member_of_a_stable_group_may_fetch_its_assignment_again() {
 }
 
 #[test]
-fn members_that_do_not_sync_in_time_are_out() {
+fn members_that_do_not_sync_in_time_are_removed() {
     let mut h = Harness::new();
     let ids = [h.member_id(), h.member_id()];
     let joins = [h.send_join(h.join_request(&ids[0])), h.send_join(h.join_request(&ids[1]))];
@@ -527,7 +527,7 @@ fn the_last_member_that_leaves_empties_the_group_at_once() {
 }
 
 #[test]
-fn leaving_answers_for_each_member() {
+fn leave_group_returns_a_result_per_member() {
     let mut h = Harness::new();
     let unknown = ErrorCode::UnknownMemberId.code();
     assert_eq!(h.leave(&[("a", None), ("b", Some("i"))]), [unknown, unknown], "no such group");

@@ -91,7 +91,7 @@ fn metadata_that_is_too_long_is_refused_for_its_partition_only() {
 }
 
 #[test]
-fn offsets_of_a_topic_that_was_created_anew_are_not_found() {
+fn recreated_topic_has_no_offsets() {
     let mut h = Harness::new();
     let request = h.commit_request("", -1, "t", 0, 5);
     h.commit(&request).expect("accepted");
@@ -240,7 +240,7 @@ fn topics_a_stable_group_no_longer_reads_expire() {
 }
 
 #[test]
-fn a_commit_with_a_retention_of_its_own_keeps_to_it() {
+fn per_commit_retention_time_is_honored() {
     let mut h = Harness::new().restarted();
     let mut request = h.commit_request("", -1, "t", 0, 5);
     request.retention_time_ms = 1_000;

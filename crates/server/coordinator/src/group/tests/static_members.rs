@@ -10,7 +10,7 @@ fn stable_static_group(h: &mut Harness) -> Vec<String> {
 }
 
 #[test]
-fn a_static_member_needs_no_id_first() {
+fn static_member_skips_member_id_required() {
     let mut h = Harness::new();
     let ids = stable_static_group(&mut h);
     assert!(ids[0].starts_with("i1-"), "{ids:?}");
@@ -117,7 +117,7 @@ fn a_static_member_that_returns_before_the_assignment_makes_the_group_rebalance(
 }
 
 #[test]
-fn a_static_members_new_id_that_is_not_stored_is_taken_back() {
+fn new_member_id_is_reverted_if_the_write_fails() {
     let mut h = Harness::new();
     let ids = stable_static_group(&mut h);
     h.held = Some(Vec::new());
@@ -131,7 +131,7 @@ fn a_static_members_new_id_that_is_not_stored_is_taken_back() {
 }
 
 #[test]
-fn a_static_members_new_id_that_a_rebalance_has_told_of_stays() {
+fn new_member_id_is_kept_once_a_rebalance_has_returned_it() {
     let mut h = Harness::new();
     let ids = stable_static_group(&mut h);
     let dynamic = h.member_id();

@@ -63,7 +63,7 @@ async fn a_stable_read_waits_only_for_records_that_change_its_answer() {
 }
 
 #[tokio::test]
-async fn a_new_leader_does_not_go_behind_what_the_old_one_may_have_acknowledged() {
+async fn reads_after_failover_never_miss_acknowledged_writes() {
     let fixture = stalled().await;
     fixture.runtime.unload(0);
     fixture.runtime.load(0, 5);
@@ -88,7 +88,7 @@ async fn a_classic_group_is_shown_with_the_members_that_it_has_now() {
 }
 
 #[tokio::test]
-async fn a_read_without_an_answer_ends_with_its_time_or_its_leader() {
+async fn pending_read_fails_on_timeout_or_leader_change() {
     let fixture = Fixture::with_commit_timeout(300);
     fixture.runtime.load(0, 5);
     fixture.finish_load().await;

@@ -11,17 +11,17 @@ use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::records::Records;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Found, Limits, Pass, find, params_of, read, with_records};
+use super::{PartitionLookup, Limits, ReadPass, find, params_of, read, with_records};
 use crate::context::Broker;
 use crate::fetch_session::FetchContext;
-use crate::remote_reads::Round;
+use crate::remote_reads::RequestReads;
 
 fn is_remote(data: &PartitionData) -> bool {
     data.error_code == ErrorCode::OffsetMovedToTieredStorage.code()
 }
 
 #[cold]
-pub(super) fn is_needed(pass: &Pass) -> bool {
+pub(super) fn is_needed(pass: &ReadPass) -> bool {
     pass.results.iter().any(|(_, data)| is_remote(data))
 }
 
@@ -31,21 +31,21 @@ pub(super) async fn complete(
     ctx: &RequestContext,
     context: &mut FetchContext,
     limits: &Limits,
-    pass: &mut Pass,
-    partitions: &mut Vec<Found>,
+    pass: &mut ReadPass,
+    partitions: &mut Vec<PartitionLookup>,
 ) {
     let Some(reads) = broker.remote_reads.as_ref().filter(|_| limits.follower.is_none()) else {
         add_offsets(pass, partitions);
         return;
     };
     let waiter = Waiter::new();
-    let mut round = Round::new(reads, &waiter, limits.max_bytes);
+    let mut round = RequestReads::new(reads, &waiter, limits.max_bytes);
     round.skips_cache = limits.is_peer;
     let deadline = Instant::now() + round.max_wait;
     if fill(&mut round, context, partitions, limits, pass) && round.held_until().is_none() {
         return give_way(&round, ctx).await;
     }
-    context.send_news_to(&waiter);
+    context.wake_on_change(&waiter);
     let (mut registrations, mut registered, mut is_over) = (Vec::new(), 0, false);
     loop {
         registrations.extend(partitions[registered..].iter().flatten().map(|partition| partition.register(&waiter)));
@@ -59,19 +59,19 @@ pub(super) async fn complete(
         let (asleep, _waiting) = (Instant::now(), broker.metrics.requests.waits(ctx.api));
         is_over = timeout_at(held_until.unwrap_or(deadline).min(deadline), waiter.woken()).await.is_err() || Instant::now() >= deadline;
         ctx.waited.add(asleep.elapsed());
-        context.take_news();
+        context.take_changed();
         partitions.extend(find(broker, broker.access(ctx), &context.wanted[registered..], limits));
     }
 }
 
-async fn give_way(round: &Round, ctx: &RequestContext) {
+async fn give_way(round: &RequestReads, ctx: &RequestContext) {
     let asleep = Instant::now();
     round.give_way().await;
     ctx.waited.add(asleep.elapsed());
 }
 
 /// Adds the log start offset and high watermark, which a follower needs to rebuild its log.
-fn add_offsets(pass: &mut Pass, partitions: &[Found]) {
+fn add_offsets(pass: &mut ReadPass, partitions: &[PartitionLookup]) {
     for ((_, data), partition) in pass.results.iter_mut().zip(partitions).filter(|((_, data), _)| is_remote(data)) {
         if let Ok(log) = partition.clone().and_then(|partition| partition.log()) {
             (data.high_watermark, data.log_start_offset) = (log.high_watermark(), log.log_start_offset());
@@ -83,7 +83,7 @@ fn add_offsets(pass: &mut Pass, partitions: &[Found]) {
 /// limit in the order of the request, so neither starves the other.
 ///
 /// A failed remote read does not end the wait, because the consumer would ask again at once.
-fn fill(round: &mut Round, context: &FetchContext, partitions: &[Found], limits: &Limits, pass: &mut Pass) -> bool {
+fn fill(round: &mut RequestReads, context: &FetchContext, partitions: &[PartitionLookup], limits: &Limits, pass: &mut ReadPass) -> bool {
     let mut is_due = pass.bytes >= limits.min_bytes.max(1);
     let (mut bytes, mut has_remote_records) = (0, false);
     for (at, (_, data)) in pass.results.iter_mut().enumerate() {

@@ -15,7 +15,7 @@ use std::time::Instant;
 use ottla_server_common::request_context::Peer;
 use ottla_wire::protocol::api_key::Api;
 
-use super::{respond, turn_away};
+use super::{respond, reject_connection};
 use crate::context::Role;
 use crate::dispatch::{self, DispatchError, Handled};
 use crate::net::login::Session;
@@ -26,7 +26,7 @@ const MAX_WAITING: usize = 8;
 
 type Outcome = Result<Handled, DispatchError>;
 /// A request in progress.
-pub(super) type Work<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
+pub(super) type RequestFuture<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
 
 /// Runs a request until it has its outcome. Returns `None` earlier if it is a produce request that
 /// has appended its records and waits.
@@ -46,7 +46,7 @@ pub(super) async fn serve<'a>(
     socket: &mut Socket,
     peer: &'a Peer,
     mut session: Option<&mut Session>,
-    first: (Work<'a>, Instant),
+    first: (RequestFuture<'a>, Instant),
 ) -> Option<u32> {
     let mut waiting = VecDeque::from([first]);
     let (mut reads_ahead, mut is_admitted, mut throttle_ms) = (true, true, 0);
@@ -68,7 +68,7 @@ pub(super) async fn serve<'a>(
         };
         if let Some(session) = &mut session {
             let admitted = session.admit(role, socket, peer, frame).await;
-            let Ok(Some(admitted)) = admitted.map_err(|failure| turn_away(role.node(), peer, failure)) else {
+            let Ok(Some(admitted)) = admitted.map_err(|failure| reject_connection(role.node(), peer, failure)) else {
                 // The earlier requests are appended. Without their responses the client would repeat them.
                 (reads_ahead, is_admitted) = (false, false);
                 continue;
@@ -77,13 +77,13 @@ pub(super) async fn serve<'a>(
         }
         let arrived = Instant::now();
         peer.connection.used(arrived);
-        let mut work: Work<'a> = Box::pin(dispatch::handle(role, peer, frame));
+        let mut work: RequestFuture<'a> = Box::pin(dispatch::handle(role, peer, frame));
         // No response is written meanwhile. A client that does not read could otherwise stall a
         // request that holds a permit in the append queue.
         let outcome = run_until(work.as_mut(), peer).await;
         if let Some(outcome) = outcome {
             // The next requests must not be appended if this one ends the connection.
-            reads_ahead = outcome.as_ref().is_ok_and(Handled::lets_next_begin);
+            reads_ahead = outcome.as_ref().is_ok_and(Handled::allows_pipelining);
             work = Box::pin(std::future::ready(outcome));
         }
         waiting.push_back((work, arrived));

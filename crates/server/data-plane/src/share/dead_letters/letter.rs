@@ -28,14 +28,14 @@ pub(super) enum Content {
     Uncopied(String),
 }
 
-pub(super) struct Letter {
+pub(super) struct DeadLetter {
     pub(super) record: DeadRecord,
     pub(super) content: Content,
 }
 
-impl Letter {
-    fn uncopied(record: DeadRecord, reason: &str) -> Letter {
-        Letter { record, content: Content::Uncopied(reason.to_owned()) }
+impl DeadLetter {
+    fn uncopied(record: DeadRecord, reason: &str) -> DeadLetter {
+        DeadLetter { record, content: Content::Uncopied(reason.to_owned()) }
     }
 
     fn headers(&self, group_id: &str, source: &TopicPartition) -> Vec<RecordHeader> {
@@ -61,7 +61,7 @@ impl Letter {
 
 /// Batches as many dead-letter records as fit `max_bytes`, at least one. Also returns their count.
 pub(super) fn batch(
-    letters: &[Letter],
+    letters: &[DeadLetter],
     group_id: &str,
     source: &TopicPartition,
     now_ms: i64,
@@ -85,7 +85,7 @@ pub(super) fn batch(
 
 /// Builds dead-letter records for a non-empty prefix of the sorted `records`, with one log read.
 /// Records above `max_bytes` are not copied. `remote` holds batches that are not on disk.
-pub(super) fn copy(log: &Log, remote: Option<&Bytes>, records: &[DeadRecord], max_bytes: usize) -> Result<Vec<Letter>, String> {
+pub(super) fn copy(log: &Log, remote: Option<&Bytes>, records: &[DeadRecord], max_bytes: usize) -> Result<Vec<DeadLetter>, String> {
     let mut copier = Copier { records, letters: Vec::new(), copied_bytes: 0, max_bytes };
     copier.skip_to(log.log_start_offset(), "the record was deleted from its topic");
     let Some(first) = copier.wanted() else { return Ok(copier.letters) };
@@ -121,7 +121,7 @@ pub(super) fn copy(log: &Log, remote: Option<&Bytes>, records: &[DeadRecord], ma
 /// Matches undeliverable offsets with the log's records, in offset order.
 struct Copier<'a> {
     records: &'a [DeadRecord],
-    letters: Vec<Letter>,
+    letters: Vec<DeadLetter>,
     copied_bytes: usize,
     max_bytes: usize,
 }
@@ -135,7 +135,7 @@ impl Copier<'_> {
     /// Adds headers-only dead-letter records for the offsets before `offset`.
     fn skip_to(&mut self, offset: i64, reason: &str) {
         while let Some(record) = self.wanted().filter(|record| record.offset < offset) {
-            self.letters.push(Letter::uncopied(record, reason));
+            self.letters.push(DeadLetter::uncopied(record, reason));
         }
     }
 
@@ -144,11 +144,11 @@ impl Copier<'_> {
         let Some(record) = self.wanted().filter(|record| record.offset == offset) else { return };
         let size_bytes = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
         if size_bytes > self.max_bytes {
-            self.letters.push(Letter::uncopied(record, &format!("its {size_bytes} bytes exceed the queue's max.message.bytes")));
+            self.letters.push(DeadLetter::uncopied(record, &format!("its {size_bytes} bytes exceed the queue's max.message.bytes")));
         } else {
             self.copied_bytes += size_bytes;
             let content = Content::Copied { key: key.map(Bytes::copy_from_slice), value: value.map(Bytes::copy_from_slice) };
-            self.letters.push(Letter { record, content });
+            self.letters.push(DeadLetter { record, content });
         }
     }
 }

@@ -24,7 +24,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Semaphore;
 
 /// The maximum concurrent writes per group, so that one slow queue cannot take all permits.
-const TURNS_OF_A_GROUP: usize = 4;
+const MAX_WRITES_PER_GROUP: usize = 4;
 
 /// Returns whether the group's undeliverable records go to a queue.
 pub(super) fn is_enabled(image: &MetadataImage, group: &ConfigResource) -> bool {
@@ -41,7 +41,7 @@ fn is_true(image: &MetadataImage, resource: &ConfigResource, name: &str) -> bool
 
 /// A group's dead-letter write permits and counters on this broker.
 struct Group {
-    turns: Semaphore,
+    permits: Semaphore,
     records: AtomicU64,
     uncopied_records: AtomicU64,
     requests: AtomicU64,
@@ -60,7 +60,7 @@ impl Groups {
     fn of(&self, group_id: &str) -> Arc<Group> {
         Arc::clone(self.lock().entry(group_id.to_owned()).or_insert_with(|| {
             let [records, uncopied_records, requests, failed_requests] = [0; 4].map(AtomicU64::new);
-            Arc::new(Group { turns: Semaphore::new(TURNS_OF_A_GROUP), records, uncopied_records, requests, failed_requests })
+            Arc::new(Group { permits: Semaphore::new(MAX_WRITES_PER_GROUP), records, uncopied_records, requests, failed_requests })
         }))
     }
 

@@ -12,7 +12,7 @@ use ottla_log::metadata::image::ConfigResource;
 use ottla_log::storage::inflate::Content;
 use ottla_log::storage::log::{AppendOrigin, AppendTransaction, LeaderAppend};
 use ottla_replication::partition::PartitionAppendError;
-use ottla_replication::partition::succession::LeaderPatience;
+use ottla_replication::partition::leader_wait::LeaderWaitBudget;
 use ottla_replication::waiters::Waiter;
 use ottla_server_common::request_context::Waited;
 use ottla_wire::common::uuid::Uuid;
@@ -26,7 +26,7 @@ use super::is_true;
 use crate::context::Broker;
 use crate::coordinators::auto_topic_creation;
 use crate::inter_broker::Leader;
-use crate::schema_validation::topic::{Produced, Rejection};
+use crate::schema_validation::topic::{ProducedBatch, Rejection};
 use crate::share::ShareError;
 
 const GROUP_ENABLE: &str = "errors.deadletterqueue.group.enable";
@@ -71,12 +71,12 @@ impl<'a> Queue<'a> {
     /// Appends a batch, and returns when all replicas in sync have it.
     pub(super) async fn append(&self, broker: &Broker, batch: Bytes) -> Result<(), ShareError> {
         match broker.inter_broker.leader(self.name, self.partition).ok_or(ErrorCode::LeaderNotAvailable)? {
-            Leader::ThisBroker => self.append_here(broker, &batch).await,
+            Leader::ThisBroker => self.append_local(broker, &batch).await,
             Leader::Other(leader) => self.produce(broker, leader, batch).await,
         }
     }
 
-    async fn append_here(&self, broker: &Broker, bytes: &[u8]) -> Result<(), ShareError> {
+    async fn append_local(&self, broker: &Broker, bytes: &[u8]) -> Result<(), ShareError> {
         let partition = broker.replicas.partition(self.name, self.partition)?;
         if partition.topic_id() != self.topic_id {
             return Err(ErrorCode::UnknownTopicId.into());
@@ -86,9 +86,9 @@ impl<'a> Queue<'a> {
         }
         if let Some(validated) = broker.schema_validation.of(self.name) {
             let batch = &BatchView::parse(bytes).map_err(|_| ErrorCode::CorruptMessage)?;
-            let (waited, patience) = (&Waited::default(), &LeaderPatience::default());
+            let (waited, leader_wait) = (&Waited::default(), &LeaderWaitBudget::default());
             let produced =
-                Produced { client: &"a share group", waited, patience, queue: &broker.append_queue, partition: &partition, batch };
+                ProducedBatch { client: &"a share group", waited, leader_wait, queue: &broker.append_queue, partition: &partition, batch };
             validated.check(produced).await.map_err(|rejection| match rejection {
                 Rejection::Records(error) => PartitionAppendError::Log(error).error_code().into(),
                 Rejection::Batch(code, message) => ShareError { code, message },

@@ -13,7 +13,7 @@ use ottla_coordinator::share::ShareStateError;
 use ottla_coordinator::share::batches::delivery_state::ARCHIVING;
 use ottla_log::metadata::image::ConfigResource;
 use ottla_log::storage::log::Log;
-use ottla_server_common::complaints::Complaints;
+use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_server_common::tasks::boxed;
 use ottla_wire::internal::Backoff;
 use ottla_wire::protocol::batch::Batches;
@@ -21,32 +21,32 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::letter::{self, Content, Letter};
+use super::letter::{self, Content, DeadLetter};
 use super::queue::Queue;
 use super::{Group, is_true, queue_name};
 use crate::context::Broker;
 use crate::share::share_partition::DeadRecord;
-use crate::share::{Loaded, ShareError, State, Write, log_batches};
+use crate::share::{LoadedShare, ShareError, State, Write, log_batches};
 
 /// The maximum number of share partitions that write concurrently.
-const TURNS: usize = 16;
-const RECORDS_OF_A_TURN: usize = 1000;
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+const MAX_CONCURRENT_WRITES: usize = 16;
+const RECORDS_PER_WRITE: usize = 1000;
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// The number of initial failures that are not logged, as a new topic or leader causes a few.
 const QUIET_FAILURES: u32 = 3;
 /// The interval at which a persistent failure is logged again.
-const REMINDER_MS: u64 = 60_000;
+const LOG_INTERVAL_MS: u64 = 60_000;
 
 /// The state shared by a broker's dead-letter tasks.
 struct Writer {
     broker: Arc<Broker>,
-    turns: Semaphore,
-    uncopied: Complaints,
+    permits: Semaphore,
+    uncopied: WarningLimiter,
 }
 
 /// Starts a task for each share partition that asks for one. The tasks end with this future.
 pub async fn run(broker: Arc<Broker>) {
-    let writer = Arc::new(Writer { broker, turns: Semaphore::new(TURNS), uncopied: Complaints::default() });
+    let writer = Arc::new(Writer { broker, permits: Semaphore::new(MAX_CONCURRENT_WRITES), uncopied: WarningLimiter::default() });
     let mut requests = writer.broker.shares.archiving_requests.lock().await;
     let mut tasks = JoinSet::new();
     while let Some(loaded) = requests.recv().await {
@@ -57,32 +57,32 @@ pub async fn run(broker: Arc<Broker>) {
 
 impl Writer {
     /// Works until the share partition has no archiving records, or has ended.
-    async fn drain(self: Arc<Self>, loaded: Arc<Loaded>) {
+    async fn drain(self: Arc<Self>, loaded: Arc<LoadedShare>) {
         let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
         let (mut failures, mut told) = (0_u32, None::<(String, u64)>);
-        while continues(&loaded) {
-            let Err(reason) = self.take_turn(&loaded, failures > 0).await else {
+        while has_more_work(&loaded) {
+            let Err(reason) = self.archive_next(&loaded, failures > 0).await else {
                 if told.take().is_some() {
                     tracing::info!("dead letters of share group {group_id} from {source} are no longer blocked");
                 }
                 failures = 0;
                 continue;
             };
-            if !continues(&loaded) {
+            if !has_more_work(&loaded) {
                 return;
             }
             let now_ms = self.broker.clock.monotonic_ms();
-            if failures >= QUIET_FAILURES && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + REMINDER_MS) {
+            if failures >= QUIET_FAILURES && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + LOG_INTERVAL_MS) {
                 tracing::error!("dead letters of share group {group_id} from {source} cannot be written, which blocks the group: {reason}");
                 told = Some((reason, now_ms));
             }
-            tokio::time::sleep(PAUSES.exact(failures)).await;
+            tokio::time::sleep(RETRY_BACKOFF.exact(failures)).await;
             failures = failures.saturating_add(1);
         }
     }
 
     /// Fails unless the coordinator still has the state that was loaded, and drops an outdated copy.
-    async fn check_not_reset(&self, loaded: &Arc<Loaded>) -> Result<(), String> {
+    async fn check_not_reset(&self, loaded: &Arc<LoadedShare>) -> Result<(), String> {
         let was_reset = self.was_reset(loaded).await.map_err(ShareError::from);
         if !was_reset.map_err(|error| format!("its state cannot be read: {error}"))? {
             return Ok(());
@@ -95,7 +95,7 @@ impl Writer {
 
     /// Returns whether the group's offsets were reset. Fencing cannot detect this: a waiting
     /// partition writes nothing, and a recreated group restarts its epochs.
-    async fn was_reset(&self, loaded: &Loaded) -> Result<bool, ShareStateError> {
+    async fn was_reset(&self, loaded: &LoadedShare) -> Result<bool, ShareStateError> {
         let own = match &loaded.lock().state {
             State::Active(partition) => partition.write_state(Vec::new()),
             _ => return Ok(false),
@@ -111,7 +111,7 @@ impl Writer {
     }
 
     /// Archives some records, or returns why they must wait.
-    async fn take_turn(&self, loaded: &Arc<Loaded>, has_waited: bool) -> Result<(), String> {
+    async fn archive_next(&self, loaded: &Arc<LoadedShare>, has_waited: bool) -> Result<(), String> {
         if has_waited {
             self.check_not_reset(loaded).await?;
         }
@@ -126,14 +126,14 @@ impl Writer {
         };
         let group = broker.shares.dead_letter_groups.of(group_id);
         let queue = Queue::open(broker, name, loaded.key.partition).await?;
-        let _turns = (group.turns.acquire().await, self.turns.acquire().await);
+        let _turns = (group.permits.acquire().await, self.permits.acquire().await);
         let mut records = self.dead_records(loaded);
         let log = loaded.partition.leader_log(-1).map_err(|code| format!("the records cannot be read: {}", code.name()))?;
         let remote = self.read_remote(loaded, &log, &mut records).await?;
         let mut letters = if is_true(&image, &resource, "errors.deadletterqueue.copy.record.enable") {
             broker.append_queue.run_heavy(|| letter::copy(&log, remote.as_ref(), &records, queue.max_message_bytes)).await?
         } else {
-            records.into_iter().map(|record| Letter { record, content: Content::HeadersOnly }).collect()
+            records.into_iter().map(|record| DeadLetter { record, content: Content::HeadersOnly }).collect()
         };
         // Members acquire markers like records, and one that crashes never reports them as gaps.
         let markers = broker.append_queue.run_heavy(|| {
@@ -156,7 +156,7 @@ impl Writer {
     }
 
     /// Reads the first records from remote storage if they are not local, and defers the rest.
-    async fn read_remote(&self, loaded: &Loaded, log: &Log, records: &mut Vec<DeadRecord>) -> Result<Option<Bytes>, String> {
+    async fn read_remote(&self, loaded: &LoadedShare, log: &Log, records: &mut Vec<DeadRecord>) -> Result<Option<Bytes>, String> {
         let remote = log.log_start_offset()..log.local_log_start_offset();
         let first = records.iter().map(|record| record.offset).find(|offset| remote.contains(offset));
         let (Some(reads), Some(first)) = (&self.broker.remote_reads, first) else { return Ok(None) };
@@ -169,7 +169,7 @@ impl Writer {
 
     /// Sends dead-letter records in order. A rejected batch is bisected to find the offending
     /// record, which is then sent with headers only.
-    async fn send(&self, loaded: &Arc<Loaded>, group: &Group, queue: &Queue<'_>, mut letters: &mut [Letter]) -> Result<(), String> {
+    async fn send(&self, loaded: &Arc<LoadedShare>, group: &Group, queue: &Queue<'_>, mut letters: &mut [DeadLetter]) -> Result<(), String> {
         let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
         let mut at_once = letters.len();
         while !letters.is_empty() && matches!(loaded.lock().state, State::Active(_)) {
@@ -197,7 +197,7 @@ impl Writer {
     }
 
     /// Counts the written dead-letter records, and archives the originals.
-    async fn written(&self, loaded: &Arc<Loaded>, group: &Group, letters: &[Letter]) -> Result<(), String> {
+    async fn written(&self, loaded: &Arc<LoadedShare>, group: &Group, letters: &[DeadLetter]) -> Result<(), String> {
         group.records.fetch_add(letters.len() as u64, Ordering::Relaxed);
         for letter in letters {
             let Content::Uncopied(reason) = &letter.content else { continue };
@@ -211,15 +211,15 @@ impl Writer {
         self.archive(loaded, &records).await
     }
 
-    fn dead_records(&self, loaded: &Loaded) -> Vec<DeadRecord> {
+    fn dead_records(&self, loaded: &LoadedShare) -> Vec<DeadRecord> {
         let settings = self.broker.shares.settings(&loaded.key.group_id);
         match &loaded.lock().state {
-            State::Active(partition) => partition.dead_records(&settings, RECORDS_OF_A_TURN),
+            State::Active(partition) => partition.dead_records(&settings, RECORDS_PER_WRITE),
             _ => Vec::new(),
         }
     }
 
-    async fn archive(&self, loaded: &Arc<Loaded>, records: &[DeadRecord]) -> Result<(), String> {
+    async fn archive(&self, loaded: &Arc<LoadedShare>, records: &[DeadRecord]) -> Result<(), String> {
         if loaded.is_abandoned() {
             // The write carries the cached start offset, which would undo an offset reset.
             self.check_not_reset(loaded).await?;
@@ -233,7 +233,7 @@ impl Writer {
 }
 
 /// Returns whether there is more to do. If not, the next archiving record starts another task.
-fn continues(loaded: &Loaded) -> bool {
+fn has_more_work(loaded: &LoadedShare) -> bool {
     let mut inner = loaded.lock();
     let has_more = inner.dead_record_count() > 0;
     if !has_more {

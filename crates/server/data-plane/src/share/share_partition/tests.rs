@@ -40,7 +40,7 @@ struct Fetch {
     max_records: i64,
 }
 
-const PLENTY: Fetch = Fetch { mode: AcquireMode::BatchOptimized, batch_size: 1000, max_records: 1000 };
+const LARGE_FETCH: Fetch = Fetch { mode: AcquireMode::BatchOptimized, batch_size: 1000, max_records: 1000 };
 
 fn fetch(it: &mut SharePartition, now_ms: u64, name: &str, fetch: &Fetch, batches: &[(i64, i64)]) -> Vec<(i64, i64, i16)> {
     let member_id = member(name);
@@ -68,9 +68,9 @@ fn accept(it: &mut SharePartition, now_ms: u64, name: &str, first: i64, last: i6
 }
 
 #[test]
-fn a_fetch_takes_whole_batches_and_a_limited_one_exactly_so_many() {
+fn batch_mode_acquires_whole_batches_and_record_limit_mode_is_exact() {
     let mut it = fresh(0);
-    let five = Fetch { max_records: 5, ..PLENTY };
+    let five = Fetch { max_records: 5, ..LARGE_FETCH };
     assert_eq!(fetch(&mut it, 0, "a", &five, &[(0, 2), (3, 9), (10, 12)]), [(0, 9, 1)]);
     assert_eq!(it.next_fetch_offset(), 10);
 
@@ -83,24 +83,24 @@ fn a_fetch_takes_whole_batches_and_a_limited_one_exactly_so_many() {
 }
 
 #[test]
-fn large_acquisitions_are_cut_at_batches_of_the_log() {
+fn large_acquisitions_split_at_log_batch_boundaries() {
     let mut it = fresh(0);
-    let small = Fetch { batch_size: 4, ..PLENTY };
+    let small = Fetch { batch_size: 4, ..LARGE_FETCH };
     assert_eq!(fetch(&mut it, 0, "a", &small, &[(0, 2), (3, 4), (5, 9), (10, 10)]), [(0, 4, 1), (5, 9, 1), (10, 10, 1)]);
 }
 
 #[test]
-fn nobody_gets_what_another_has() {
+fn acquired_records_are_not_delivered_to_other_members() {
     let mut it = fresh(0);
-    assert_eq!(fetch(&mut it, 0, "a", &PLENTY, &[(0, 9)]), [(0, 9, 1)]);
-    assert_eq!(fetch(&mut it, 0, "b", &PLENTY, &[(0, 9)]), []);
-    assert_eq!(fetch(&mut it, 0, "b", &PLENTY, &[(10, 14)]), [(10, 14, 1)]);
+    assert_eq!(fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]), [(0, 9, 1)]);
+    assert_eq!(fetch(&mut it, 0, "b", &LARGE_FETCH, &[(0, 9)]), []);
+    assert_eq!(fetch(&mut it, 0, "b", &LARGE_FETCH, &[(10, 14)]), [(10, 14, 1)]);
 }
 
 #[test]
-fn what_is_accepted_moves_the_start_offset_once_it_is_persisted() {
+fn accepted_records_advance_the_start_offset_once_persisted() {
     let mut it = fresh(0);
-    fetch(&mut it, 0, "a", &PLENTY, &[(0, 9), (10, 14)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9), (10, 14)]);
     let change = acknowledge(&mut it, 0, "a", 0, 4, &[ACCEPT]).expect("accepted").expect("a change");
     assert_eq!(change.state_batches, [state(0, 4, delivery_state::ACKNOWLEDGED, 1)]);
     assert_eq!((it.start_offset(), it.delivery_complete_count()), (0, 5));
@@ -113,13 +113,13 @@ fn what_is_accepted_moves_the_start_offset_once_it_is_persisted() {
 }
 
 #[test]
-fn what_could_not_be_persisted_stays_with_its_member() {
+fn records_stay_acquired_if_the_state_write_fails() {
     let mut it = fresh(0);
-    fetch(&mut it, 0, "a", &PLENTY, &[(0, 9)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     let change = acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT]).expect("accepted").expect("a change");
     assert_eq!(acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT]), Err(ErrorCode::InvalidRecordState), "on its way already");
     it.complete(1, &SETTINGS, change.transition, false);
-    assert_eq!(fetch(&mut it, 1, "b", &PLENTY, &[(0, 9)]), []);
+    assert_eq!(fetch(&mut it, 1, "b", &LARGE_FETCH, &[(0, 9)]), []);
     accept(&mut it, 1, "a", 0, 9);
     assert_eq!(it.start_offset(), 10);
 }
@@ -127,22 +127,22 @@ fn what_could_not_be_persisted_stays_with_its_member() {
 #[test]
 fn a_lock_that_expired_during_a_failed_write_is_gone() {
     let mut it = fresh(0);
-    fetch(&mut it, 0, "a", &PLENTY, &[(0, 9)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     let change = acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT]).expect("accepted").expect("a change");
     assert!(it.expire_locks(2000, &SETTINGS).is_empty(), "not while it is being written");
     it.complete(2000, &SETTINGS, change.transition, false);
-    assert_eq!(fetch(&mut it, 2000, "b", &PLENTY, &[(0, 9)]), [(0, 9, 2)]);
+    assert_eq!(fetch(&mut it, 2000, "b", &LARGE_FETCH, &[(0, 9)]), [(0, 9, 2)]);
 }
 
 #[test]
-fn released_and_expired_records_are_given_again() {
+fn released_and_expired_records_are_redelivered() {
     let mut it = fresh(0);
-    fetch(&mut it, 0, "a", &PLENTY, &[(0, 9)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     let change = acknowledge(&mut it, 0, "a", 2, 3, &[RELEASE]).expect("released").expect("a change");
     assert_eq!(it.next_fetch_offset(), 10, "not before it is persisted");
     it.complete(0, &SETTINGS, change.transition, true);
     assert_eq!(it.next_fetch_offset(), 2);
-    assert_eq!(fetch(&mut it, 500, "b", &PLENTY, &[(0, 9)]), [(2, 3, 2)]);
+    assert_eq!(fetch(&mut it, 500, "b", &LARGE_FETCH, &[(0, 9)]), [(2, 3, 2)]);
     assert_eq!(it.next_lock_expiry(), Some(1000));
     let expired = it.expire_locks(1000, &SETTINGS);
     assert_eq!(expired, [state(0, 1, delivery_state::AVAILABLE, 1), state(4, 9, delivery_state::AVAILABLE, 1)]);
@@ -151,9 +151,9 @@ fn released_and_expired_records_are_given_again() {
 }
 
 #[test]
-fn each_offset_may_have_a_type_of_its_own() {
+fn each_offset_may_have_its_own_acknowledge_type() {
     let mut it = fresh(0);
-    fetch(&mut it, 0, "a", &PLENTY, &[(0, 4)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
     let change = acknowledge(&mut it, 10, "a", 0, 4, &[ACCEPT, RELEASE, REJECT, GAP, RENEW]).expect("taken").expect("a change");
     assert_eq!(
         change.state_batches,
@@ -172,7 +172,7 @@ fn each_offset_may_have_a_type_of_its_own() {
 #[test]
 fn renewing_can_be_forbidden() {
     let mut it = fresh(0);
-    fetch(&mut it, 0, "a", &PLENTY, &[(0, 4)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
     let settings = ShareSettings { renew_enabled: false, ..SETTINGS };
     let batch = AcknowledgementBatch { first_offset: 0, last_offset: 4, acknowledge_types: vec![ACCEPT, ACCEPT, RENEW, ACCEPT, ACCEPT] };
     let refused = it.acknowledge(5, &settings, "a", &[batch]).expect_err("refused");
@@ -181,10 +181,10 @@ fn renewing_can_be_forbidden() {
 }
 
 #[test]
-fn acknowledgements_of_what_one_does_not_have_are_refused_whole() {
+fn acknowledging_unacquired_records_fails_atomically() {
     let mut it = fresh(0);
-    fetch(&mut it, 0, "a", &PLENTY, &[(0, 4)]);
-    fetch(&mut it, 0, "b", &PLENTY, &[(5, 9)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
+    fetch(&mut it, 0, "b", &LARGE_FETCH, &[(5, 9)]);
     assert_eq!(acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT]), Err(ErrorCode::InvalidRecordState));
     assert_eq!(acknowledge(&mut it, 0, "b", 5, 10, &[ACCEPT]), Err(ErrorCode::InvalidRequest));
     assert_eq!(acknowledge(&mut it, 0, "b", 20, 21, &[ACCEPT]), Err(ErrorCode::InvalidRequest));
@@ -198,24 +198,24 @@ fn acknowledgements_of_what_one_does_not_have_are_refused_whole() {
 }
 
 #[test]
-fn a_member_that_leaves_gives_back_what_it_has() {
+fn a_leaving_member_releases_its_records() {
     let mut it = fresh(0);
-    fetch(&mut it, 0, "a", &PLENTY, &[(0, 4)]);
-    fetch(&mut it, 0, "b", &PLENTY, &[(5, 9)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
+    fetch(&mut it, 0, "b", &LARGE_FETCH, &[(5, 9)]);
     let change = it.release_acquired(&SETTINGS, "a").expect("a change");
     assert_eq!(change.state_batches, [state(0, 4, delivery_state::AVAILABLE, 1)]);
     it.complete(0, &SETTINGS, change.transition, true);
-    assert_eq!(fetch(&mut it, 0, "b", &PLENTY, &[(0, 4), (5, 9)]), [(0, 4, 2)]);
+    assert_eq!(fetch(&mut it, 0, "b", &LARGE_FETCH, &[(0, 4), (5, 9)]), [(0, 4, 2)]);
     assert_eq!(it.release_acquired(&SETTINGS, "a"), None);
 }
 
 #[test]
-fn records_that_keep_failing_come_few_at_a_time_then_alone_then_never() {
+fn failing_records_are_throttled_then_delivered_singly_then_archived() {
     let mut it = fresh(0);
     let mut sizes = Vec::new();
     for round in 0.. {
         let now = round * 1000;
-        let got = fetch(&mut it, now, "a", &PLENTY, &[(0, 7)]);
+        let got = fetch(&mut it, now, "a", &LARGE_FETCH, &[(0, 7)]);
         let Some(&(first, last, count)) = got.first() else { break };
         assert!(count <= 5);
         sizes.push((last - first + 1, count));
@@ -228,29 +228,29 @@ fn records_that_keep_failing_come_few_at_a_time_then_alone_then_never() {
 }
 
 #[test]
-fn only_so_many_records_are_in_flight() {
+fn in_flight_records_are_limited() {
     let mut it = fresh(0);
-    assert_eq!(fetch(&mut it, 0, "a", &PLENTY, &[(0, 99), (100, 249), (250, 260)]), [(0, 249, 1)]);
+    assert_eq!(fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 99), (100, 249), (250, 260)]), [(0, 249, 1)]);
     assert!(!it.can_acquire(&SETTINGS));
-    assert_eq!(fetch(&mut it, 0, "b", &PLENTY, &[(250, 260)]), []);
+    assert_eq!(fetch(&mut it, 0, "b", &LARGE_FETCH, &[(250, 260)]), []);
     let change = acknowledge(&mut it, 0, "a", 50, 59, &[RELEASE]).expect("released").expect("a change");
     it.complete(0, &SETTINGS, change.transition, true);
     assert!(it.can_acquire(&SETTINGS));
-    assert_eq!(fetch(&mut it, 0, "b", &PLENTY, &[(0, 99), (100, 249), (250, 260)]), [(50, 59, 2)]);
+    assert_eq!(fetch(&mut it, 0, "b", &LARGE_FETCH, &[(0, 99), (100, 249), (250, 260)]), [(50, 59, 2)]);
 }
 
 #[test]
 fn gaps_between_persisted_states_are_given_out_first() {
     let mut it = loaded(0, vec![state(3, 4, delivery_state::ACKNOWLEDGED, 1), state(7, 8, delivery_state::AVAILABLE, 2)]);
     assert_eq!((it.start_offset(), it.end_offset(), it.next_fetch_offset()), (0, 8, 0));
-    let got = fetch(&mut it, 0, "a", &PLENTY, &[(0, 9)]);
+    let got = fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     assert_eq!(got, [(0, 2, 1), (5, 6, 1), (7, 8, 3), (9, 9, 1)]);
     accept(&mut it, 0, "a", 0, 2);
     assert_eq!(it.start_offset(), 5);
 }
 
 #[test]
-fn a_persisted_state_that_is_over_at_its_beginning_starts_later() {
+fn loading_advances_the_start_offset_past_completed_records() {
     let it = loaded(0, vec![state(0, 4, delivery_state::ACKNOWLEDGED, 1), state(5, 8, delivery_state::AVAILABLE, 2)]);
     assert_eq!((it.start_offset(), it.delivery_complete_count()), (5, 0));
     for broken in [state(5, 4, 0, 1), state(0, 9, 1, 1), state(0, 9, 7, 1), state(0, i64::MAX, 0, 1)] {
@@ -260,18 +260,18 @@ fn a_persisted_state_that_is_over_at_its_beginning_starts_later() {
 }
 
 #[test]
-fn what_compaction_took_is_archived() {
+fn compacted_offsets_are_archived() {
     let mut it = fresh(0);
-    fetch(&mut it, 0, "a", &PLENTY, &[(0, 9)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     it.expire_locks(1000, &SETTINGS);
-    assert_eq!(fetch(&mut it, 1000, "a", &PLENTY, &[(6, 9)]), [(6, 9, 2)]);
+    assert_eq!(fetch(&mut it, 1000, "a", &LARGE_FETCH, &[(6, 9)]), [(6, 9, 2)]);
     assert_eq!(it.start_offset(), 6);
 }
 
 #[test]
-fn what_retention_took_is_forgotten_whoever_has_it() {
+fn records_deleted_by_retention_are_dropped_even_if_acquired() {
     let mut it = fresh(0);
-    fetch(&mut it, 0, "a", &PLENTY, &[(0, 9)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     it.advance_log_start_offset(&SETTINGS, 6);
     assert_eq!((it.start_offset(), it.end_offset()), (6, 9));
     it.advance_log_start_offset(&SETTINGS, 3);
@@ -297,19 +297,19 @@ fn records_of_aborted_transactions_are_taken_out() {
 }
 
 #[test]
-fn what_is_written_says_where_the_partition_stands() {
+fn the_written_state_reflects_the_partitions_progress() {
     let mut it = fresh(4);
-    fetch(&mut it, 0, "a", &PLENTY, &[(4, 9)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(4, 9)]);
     let change = acknowledge(&mut it, 0, "a", 6, 6, &[REJECT]).expect("rejected").expect("a change");
     let write = it.write_state(change.state_batches);
     assert_eq!((write.state_epoch, write.leader_epoch, write.start_offset, write.delivery_complete_count), (3, 7, 4, 1));
 }
 
 #[test]
-fn a_dead_record_holds_the_start_offset_also_against_retention() {
+fn a_pending_dead_letter_pins_the_start_offset_despite_retention() {
     let settings = ShareSettings { has_dead_letter_queue: true, max_delivery_count: 1, ..SETTINGS };
     let mut it = fresh(0);
-    fetch(&mut it, 0, "a", &PLENTY, &[(0, 3)]);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 3)]);
     let batch = AcknowledgementBatch { first_offset: 0, last_offset: 2, acknowledge_types: vec![GAP, REJECT, RELEASE] };
     let change = it.acknowledge(0, &settings, "a", &[batch]).expect("taken").expect("a change");
     assert_eq!(change.state_batches, [state(0, 0, 4, 1), state(1, 1, 3, 1), state(2, 2, 3, 1)]);

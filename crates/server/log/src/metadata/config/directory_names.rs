@@ -27,7 +27,7 @@ pub fn named(properties: &BTreeMap<String, String>) -> Vec<(&'static str, &str)>
 pub fn check(properties: &BTreeMap<String, String>) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
     for (config, name) in named(properties) {
-        let Some((problem, remedy)) = oddity(name) else { continue };
+        let Some((problem, remedy)) = syntax_problem(name) else { continue };
         if !fs::is_dir(Path::new(name)) {
             return Err(ConfigError::Config(format!(
                 "{config} names '{name}', and {problem}; {remedy}, or create a directory of that name"
@@ -39,7 +39,7 @@ pub fn check(properties: &BTreeMap<String, String>) -> Result<Vec<String>, Confi
 }
 
 /// Returns the problem and the fix if `name` uses syntax that properties files do not support.
-fn oddity(name: &str) -> Option<(&'static str, &'static str)> {
+fn syntax_problem(name: &str) -> Option<(&'static str, &'static str)> {
     let is_variable =
         |part: &str| part.strip_prefix('$').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_'));
     if name.split_whitespace().skip(1).any(|word| word.starts_with('#')) {

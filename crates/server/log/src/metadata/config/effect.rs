@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn plug_ins_are_refused_by_name_and_what_is_built_in_is_not() {
+    fn plugins_are_rejected_unless_built_in() {
         assert_eq!(
             refusal("create.topic.policy.class.name", "com.example.Policy").as_deref(),
             Some(
@@ -103,7 +103,7 @@ mod tests {
 
     /// A broker serves its clients equally well without these, so it starts.
     #[test]
-    fn plug_ins_that_enforce_nothing_are_only_mentioned() {
+    fn non_enforcing_plugins_only_cause_a_warning() {
         let no_effect = |name: &str, text: &str| {
             assert_eq!(refusal(name, text), None, "{name}={text}");
             broker().get(name).expect(name).no_effect(text).is_some()
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_default_is_never_worth_a_word() {
+    fn default_values_cause_no_warning() {
         let level = broker().get("compression.lz4.level").expect("defined");
         assert_eq!(level.no_effect("9"), None);
         assert!(level.no_effect("3").is_some());
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_or_misplaced_name_finds_the_right_one() {
+    fn a_misspelt_or_misplaced_name_gets_a_suggestion() {
         assert_eq!(suggestion("log.retention.hour", broker()), Some("log.retention.hours"));
         assert_eq!(suggestion("retention.ms", broker()), Some("log.retention.ms"));
         assert_eq!(suggestion("message.max.bytes", topic()), Some("max.message.bytes"));
@@ -179,7 +179,7 @@ mod tests {
         let code: String = files.iter().map(|(_, text)| text.as_str()).collect();
         let quoted: std::collections::HashSet<&str> = code.split('"').collect();
         let is_quoted = |text: &str| quoted.contains(text);
-        let made_of_parts = made_of_parts(&code);
+        let made_of_parts = composed_name_patterns(&code);
         let is_read = |name: &str| {
             let is_made = |parts: &Regex| {
                 parts.captures(name).is_some_and(|found| found.iter().skip(1).flatten().all(|part| is_quoted(part.as_str())))
@@ -220,7 +220,7 @@ mod tests {
 
     /// Returns the config names that the code assembles, as patterns with a group for each variable
     /// part.
-    fn made_of_parts(code: &str) -> Vec<Regex> {
+    fn composed_name_patterns(code: &str) -> Vec<Regex> {
         let template = Regex::new(r#""((?:[a-z]+\.|\{\w*\}\.?)+[a-z.]*)""#).expect("a pattern");
         let part = Regex::new(r"\\\{\w*\\\}").expect("a pattern");
         let templates =

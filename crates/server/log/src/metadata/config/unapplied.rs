@@ -28,14 +28,14 @@ pub fn warnings(broker: &str, name: &str, text: &str) -> Vec<String> {
     if let Some(id) = broker.parse::<i32>().ok().filter(|id| *id >= 0 && applying_broker(broker).is_none()) {
         return vec![format!("{name} has no effect, because no broker reads the configs of '{broker}'; set it for broker {id}")];
     }
-    of_controller(broker, name, text).into_iter().chain(of_apache(name, text)).collect()
+    controller_warning(broker, name, text).into_iter().chain(apache_warning(name, text)).collect()
 }
 
 /// Returns the warning for free text, such as a password, that uses a provider in a node's `properties`. That
 /// is common and mostly works, so only the node mentions it.
 pub fn warning_of_secret(name: &str, text: &str, properties: &BTreeMap<String, String>) -> Option<String> {
     let is_used = |provider: &str| text.contains(&format!("${{{}:", provider.trim()));
-    (properties.get(PROVIDERS)?.split(',').any(is_used) && of_apache(name, text).is_none()).then(|| {
+    (properties.get(PROVIDERS)?.split(',').any(is_used) && apache_warning(name, text).is_none()).then(|| {
         format!(
             "Apache Kafka's brokers may fail on the reference in {name}, {FALL_BACK}; before one of them runs, move it to the nodes' \
              files, with the configs that belong to it such as a keystore's location"
@@ -43,7 +43,7 @@ pub fn warning_of_secret(name: &str, text: &str, properties: &BTreeMap<String, S
     })
 }
 
-fn of_controller(broker: &str, name: &str, text: &str) -> Option<String> {
+fn controller_warning(broker: &str, name: &str, text: &str) -> Option<String> {
     // A reference can have another value on each node, and can change without a record, so an election
     // that relied on it could lose records.
     let unresolved = |effect: &str| Some(format!("the controller resolves no reference, so it {effect}; set {name} to a plain value"));
@@ -58,7 +58,7 @@ fn of_controller(broker: &str, name: &str, text: &str) -> Option<String> {
 }
 
 /// A reference in free text is left to [`warning_of_secret`].
-fn of_apache(name: &str, text: &str) -> Option<String> {
+fn apache_warning(name: &str, text: &str) -> Option<String> {
     if name.starts_with(PROVIDERS) {
         return Some(format!(
             "Apache Kafka's brokers may fail on a dynamic {PROVIDERS}, {FALL_BACK}; before one of them runs, move the providers to the \

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn underscores_are_dots_underscores_and_dashes() {
+    fn variable_names_map_to_property_names() {
         let names = [
             ("KAFKA_LOG_DIRS", Some("log.dirs")),
             ("KAFKA_CFG_NODE_ID", Some("node.id")),
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_may_lie_in_a_file() {
+    fn a_secret_can_be_read_from_a_file() {
         assert_eq!(property_from_file("KAFKA_SSL_KEY_PASSWORD_FILE").as_deref(), Some("ssl.key.password"));
         let of_a_listener = "KAFKA_LISTENER_NAME_CLIENT_SSL_KEY_PASSWORD_FILE";
         assert_eq!(property_from_file(of_a_listener).as_deref(), Some("listener.name.client.ssl.key.password"));

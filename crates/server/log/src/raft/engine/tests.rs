@@ -86,7 +86,7 @@ fn only_what_is_durable_is_committed() {
 }
 
 #[test]
-fn what_was_cut_off_is_no_longer_durable() {
+fn truncation_lowers_the_flushed_offset() {
     let mut engine = engine(1, &[1], None, LogEnd { last_epoch: 1, end_offset: 20 });
     engine.handle(Event::Truncated(LogEnd { last_epoch: 1, end_offset: 10 }), 0);
     engine.handle(Event::Tick, 0);
@@ -105,13 +105,13 @@ fn a_former_leader_takes_a_new_epoch() {
 }
 
 #[test]
-fn the_logs_epoch_outranks_the_file() {
+fn the_log_epoch_overrides_an_older_quorum_state() {
     let engine = engine(1, &[1], None, LogEnd { last_epoch: 7, end_offset: 50 });
     assert_eq!((engine.epoch(), engine.state().name()), (7, "Unattached"));
 }
 
 #[test]
-fn three_voters_ask_before_they_stand() {
+fn a_pre_vote_precedes_the_election() {
     let mut engine = engine(1, &[1, 2, 3], None, EMPTY);
     assert_eq!(engine.handle(Event::Tick, 0), []);
     let deadline = engine.next_deadline_ms().expect("an election timeout");
@@ -202,7 +202,7 @@ fn a_follower_without_space_stays_with_its_leader() {
 }
 
 #[test]
-fn a_follower_cuts_off_what_its_leader_does_not_have() {
+fn a_follower_truncates_a_diverging_tail() {
     let (mut leader, leader_log, _) = leader_of_three();
     let mut log = MemoryLog::default();
     // Epoch 1 cannot have had another leader, so the diverging records use epoch 0.
@@ -225,7 +225,7 @@ fn a_follower_cuts_off_what_its_leader_does_not_have() {
 }
 
 #[test]
-fn a_replica_that_nobody_elects_goes_back_to_its_leader() {
+fn a_replica_follows_its_leader_again_after_a_lost_pre_vote() {
     for by_time in [true, false] {
         let mut engine = engine(1, &[1, 2, 3], None, EMPTY);
         engine.handle(Event::LeaderAnnounced { leader_id: 2, epoch: 4 }, 0);
@@ -259,7 +259,7 @@ fn an_observer_looks_for_the_leader_and_never_stands_for_election() {
 
 /// The leader may have died after making the observer a voter, but before replicating that.
 #[test]
-fn an_observer_supports_others_when_its_leader_is_silent() {
+fn an_observer_grants_pre_votes_after_the_fetch_timeout() {
     let (mut leader, leader_log, _) = leader_of_three();
     let (mut observer, mut log) = (engine(4, &[1, 2, 3], None, EMPTY), MemoryLog::default());
     observer.handle(Event::LeaderAnnounced { leader_id: 1, epoch: 1 }, 0);
@@ -290,7 +290,7 @@ fn a_leader_reminds_the_voters_that_do_not_fetch_and_resigns_without_a_majority(
 }
 
 #[test]
-fn the_best_successor_stands_first() {
+fn the_preferred_successor_starts_the_election_first() {
     let deadline = |id: i32, successors: Vec<ReplicaKey>| {
         let mut engine = engine(id, &[1, 2, 3], None, EMPTY);
         engine.handle(Event::LeaderAnnounced { leader_id: 1, epoch: 4 }, 0);
@@ -303,7 +303,7 @@ fn the_best_successor_stands_first() {
 }
 
 #[test]
-fn voters_that_know_no_pre_vote_are_asked_for_their_vote() {
+fn unsupported_pre_vote_falls_back_to_a_real_vote() {
     let mut engine = engine(1, &[1, 2, 3], None, EMPTY);
     let now = engine.next_deadline_ms().expect("an election timeout");
     engine.handle(Event::Tick, now);
@@ -313,7 +313,7 @@ fn voters_that_know_no_pre_vote_are_asked_for_their_vote() {
 }
 
 #[test]
-fn a_replica_behind_the_log_goes_on_from_a_snapshot() {
+fn a_replica_behind_the_log_start_fetches_a_snapshot() {
     let (mut leader, mut leader_log, now) = leader_of_three();
     let id = SnapshotId { end_offset: leader_log.end_offset(), epoch: 1 };
     leader.set_snapshots(SnapshotRange { earliest: Some(id), latest: Some(id) });
@@ -334,7 +334,7 @@ fn a_replica_behind_the_log_goes_on_from_a_snapshot() {
 }
 
 #[test]
-fn a_voter_that_only_the_configuration_names_commits_too() {
+fn a_static_voter_counts_toward_the_commit() {
     let voter = Voter { key: ReplicaKey { id: 1, directory_id: Uuid::ZERO }, endpoints: Vec::new(), kraft_versions: (0, 1) };
     let mut voters = VoterHistory::default();
     voters.load_snapshot(0, 0, Some(VoterSet::new([voter])));
@@ -345,7 +345,7 @@ fn a_voter_that_only_the_configuration_names_commits_too() {
 }
 
 #[test]
-fn a_batch_that_was_cut_in_the_middle_is_fetched_again() {
+fn a_partial_batch_is_fetched_again() {
     let (mut leader, mut leader_log, now) = leader_of_three();
     let start = leader_log.end_offset();
     leader_log.append_as_leader(&data_batch(start, 1, 0, [vec![1].into()]).expect("a batch"), 1).expect("appended");
@@ -361,7 +361,7 @@ fn a_batch_that_was_cut_in_the_middle_is_fetched_again() {
 }
 
 #[test]
-fn who_reads_a_snapshot_follows() {
+fn a_snapshot_fetch_counts_as_contact_with_the_leader() {
     let (mut leader, _, now) = leader_of_three();
     assert_eq!(leader.answer_snapshot_fetch(0, key(2), now + 2900), ErrorCode::FencedLeaderEpoch);
     assert_eq!(leader.answer_snapshot_fetch(1, key(2), now + 2900), ErrorCode::None);
@@ -477,7 +477,7 @@ fn a_leader_that_is_removed_leads_until_that_is_committed() {
 }
 
 #[test]
-fn the_end_of_the_leader_is_noticed_before_its_silence() {
+fn a_dead_leader_is_detected_before_the_fetch_timeout() {
     let (leader, _, _) = leader_of_three();
     let mut followers = [2, 3].map(|id| engine(id, &[1, 2, 3], None, leader.log_end()));
     for (follower, deadline) in followers.iter_mut().zip([100, 150]) {

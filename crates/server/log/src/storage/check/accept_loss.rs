@@ -52,8 +52,8 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
     let (markers, mut lost) = (lost_markers(&log.dir, &segments)?, Vec::new());
     for (segment, damage) in segments.into_iter().filter(|(_, damage)| !damage.is_empty()) {
         let base_offset = segment.base_offset();
-        let aside = damage::create_aside_dir(&log.dir, &log.topic_partition)?;
-        damage.iter().try_for_each(|damage| damage::set_aside(segment.path(), damage.bytes.clone(), &aside))?;
+        let aside = damage::create_quarantine_dir(&log.dir, &log.topic_partition)?;
+        damage.iter().try_for_each(|damage| damage::quarantine(segment.path(), damage.bytes.clone(), &aside))?;
         let new = fs::with_suffix(segment.path(), CLEANED_SUFFIX);
         write_without(&segment, &damage, &markers, &epochs, &new).inspect_err(|_| drop(fs::remove_file(&new)))?;
         // Their positions are wrong for the new file, and the next start rebuilds them.

@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use super::{AbortMarker, AbortMarkers, Walk};
+use super::{AbortMarker, AbortMarkers, LogScan};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::inspect::{IndexEntry, IndexFile, InspectError, LogBatch, OffsetIndexFile, TimeIndexFile, TxnIndexFile};
 use crate::storage::segment::{INDEX_SUFFIX, TIME_INDEX_SUFFIX, segment_path};
 
 /// Compares an offset index with the batches of its segment, in step with them.
-pub(super) struct IndexWalk {
+pub(super) struct IndexChecker {
     index: Result<OffsetIndexFile, String>,
     next: u64,
     /// The first wrong entry and its problem.
@@ -17,10 +17,10 @@ pub(super) struct IndexWalk {
     wrong_entries: u64,
 }
 
-impl IndexWalk {
-    pub(super) fn open(dir: &Path, base: i64) -> IndexWalk {
+impl IndexChecker {
+    pub(super) fn open(dir: &Path, base: i64) -> IndexChecker {
         let index = open_index(&segment_path(dir, base, INDEX_SUFFIX, ""), base);
-        IndexWalk { index, next: 0, wrong: None, wrong_entries: 0 }
+        IndexChecker { index, next: 0, wrong: None, wrong_entries: 0 }
     }
 
     fn note(&mut self, entry: u64, problem: String) {
@@ -69,12 +69,12 @@ impl IndexWalk {
         if let Some(entry) = left {
             self.note(self.next, format!("entry {} points to byte {} of {size}", self.next, entry.position));
         }
-        and_more(self.wrong, self.wrong_entries, 8)
+        summarize_problems(self.wrong, self.wrong_entries, 8)
     }
 }
 
 /// Compares a time index with the batches of its segment, in step with them.
-pub(super) struct TimeIndexWalk {
+pub(super) struct TimeIndexChecker {
     index: Result<TimeIndexFile, String>,
     next: u64,
     last_timestamp: i64,
@@ -83,10 +83,10 @@ pub(super) struct TimeIndexWalk {
     wrong_entries: u64,
 }
 
-impl TimeIndexWalk {
-    pub(super) fn open(dir: &Path, base: i64) -> TimeIndexWalk {
+impl TimeIndexChecker {
+    pub(super) fn open(dir: &Path, base: i64) -> TimeIndexChecker {
         let index = open_index(&segment_path(dir, base, TIME_INDEX_SUFFIX, ""), base);
-        TimeIndexWalk { index, next: 0, last_timestamp: i64::MIN, wrong: None, wrong_entries: 0 }
+        TimeIndexChecker { index, next: 0, last_timestamp: i64::MIN, wrong: None, wrong_entries: 0 }
     }
 
     pub(super) fn pass(&mut self, batch: &LogBatch) -> Result<(), StorageError> {
@@ -134,7 +134,7 @@ impl TimeIndexWalk {
             let problem = format!("entry {} is of offset {}, which the segment does not hold", self.next, entry.offset);
             self.wrong.get_or_insert((self.next, problem));
         }
-        and_more(self.wrong, self.wrong_entries, 12)
+        summarize_problems(self.wrong, self.wrong_entries, 12)
     }
 }
 
@@ -151,7 +151,7 @@ fn open_index<E: IndexEntry<SIZE>, const SIZE: usize>(path: &Path, base: i64) ->
 }
 
 /// Returns the first of `count` wrong entries, with its position in the file.
-fn and_more(first: Option<(u64, String)>, count: u64, entry_size: u64) -> Option<(Option<u64>, String)> {
+fn summarize_problems(first: Option<(u64, String)>, count: u64, entry_size: u64) -> Option<(Option<u64>, String)> {
     first.map(|(entry, problem)| {
         let problem = if count > 1 { format!("{problem} (and {} more entries are wrong)", count - 1) } else { problem };
         (Some(entry * entry_size), problem)
@@ -165,9 +165,9 @@ pub(super) fn txn_index_problem(
     base: i64,
     end: i64,
     mut markers: AbortMarkers,
-    walk: &Walk,
+    walk: &LogScan,
 ) -> Result<Option<(Option<u64>, String)>, StorageError> {
-    let Walk { first_base, log_start_offset, is_compacted, .. } = *walk;
+    let LogScan { first_base, log_start_offset, is_compacted, .. } = *walk;
     const ENTRY_SIZE: u64 = 34;
     if fs::exists(path) {
         let mut index = TxnIndexFile::open(path)?;

@@ -1,4 +1,4 @@
-//! Restores committed records that a follower truncated; see [`CutRecords`].
+//! Restores committed records that a follower truncated; see [`TruncatedRecords`].
 
 use std::io;
 use std::path::Path;
@@ -10,7 +10,7 @@ use super::CheckedLog;
 use crate::storage::checkpoint::{
     self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
 };
-use crate::storage::cut_records::CutRecords;
+use crate::storage::truncated_records::TruncatedRecords;
 use crate::storage::errors::StorageError;
 use crate::storage::inspect::LogFile;
 use crate::storage::log::tier::TierConfig;
@@ -23,8 +23,8 @@ use crate::storage::{fs, log_dirs, partition_metadata};
 #[doc(hidden)]
 pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     let refusal = |reason: String| StorageError::new(stray, io::Error::other(reason));
-    let named = CutRecords::partition_of(stray).ok_or_else(|| refusal("it has no records that a follower has cut".to_owned()))?;
-    let cut = CutRecords::read(stray)?;
+    let named = TruncatedRecords::partition_of(stray).ok_or_else(|| refusal("it has no records that a follower has cut".to_owned()))?;
+    let cut = TruncatedRecords::read(stray)?;
     // The name of the directory can be a shortened one.
     let is_its = |log: &&CheckedLog| {
         log.topic_partition.partition == named.partition
@@ -81,7 +81,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
 
 /// Passes the truncated batches to `visit` in order. Fails at a corrupt one.
 fn each_batch(stray: &Path, visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>) -> Result<(), StorageError> {
-    for path in fs::list(&CutRecords::segments_dir(stray))?.iter().filter(|path| path.to_string_lossy().ends_with(LOG_SUFFIX)) {
+    for path in fs::list(&TruncatedRecords::segments_dir(stray))?.iter().filter(|path| path.to_string_lossy().ends_with(LOG_SUFFIX)) {
         let file = LogFile::open(path)?;
         let mut batches = file.batches(0, u64::MAX);
         while batches.position() < file.size_bytes() && !batches.is_at_padding()? {
@@ -141,12 +141,12 @@ mod tests {
         let mut checker = Checker::new(&mut found, &|_| {});
         checker.check_dir(dir).expect("checked");
         let logs = checker.logs;
-        strays.shared_sort_by_key(|stray| CutRecords::read(stray).expect("read").first_offset);
+        strays.shared_sort_by_key(|stray| TruncatedRecords::read(stray).expect("read").first_offset);
         (logs, strays)
     }
 
     #[test]
-    fn records_that_were_cut_in_two_steps_are_restored_in_their_order() {
+    fn two_truncations_are_restored_in_order() {
         let dir = tempfile::tempdir().expect("a directory");
         let log = open(dir.path());
         append(&log, 1, "abc def gh ij");
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_cut_below_the_high_watermark_keeps_anything() {
+    fn only_truncation_below_the_high_watermark_quarantines_records() {
         let dir = tempfile::tempdir().expect("a directory");
         let log = open(dir.path());
         append(&log, 1, "abcd");
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_not_cut_before_its_committed_records_are_kept() {
+    fn committed_records_are_quarantined_before_truncation() {
         for operations in 0.. {
             let dir = tempfile::tempdir().expect("a directory");
             let log = open(dir.path());

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_waits_for_the_end_and_holds_until_it_is_over() {
+    fn a_pause_waits_for_the_cleaner_and_blocks_new_rounds() {
         let cleaning = Cleaning::default();
         let (started, wait) = std::sync::mpsc::channel();
         std::thread::scope(|scope| {
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncation_takes_the_clean_part_back() {
+    fn truncation_lowers_the_cleaned_offset() {
         let cleaning = Cleaning::default();
         cleaning.set_cleaned_to(Some(100));
         cleaning.on_truncated(200);

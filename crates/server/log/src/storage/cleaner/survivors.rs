@@ -54,7 +54,7 @@ pub(super) struct Survivors<'a> {
 }
 
 /// The records of a batch that stay.
-struct Verdict {
+struct RetainedRecords {
     /// One flag for each record.
     kept: Vec<bool>,
     kept_count: usize,
@@ -78,7 +78,7 @@ impl Survivors<'_> {
         // A rewritten batch gets a new checksum, which must not make damaged data look valid.
         batch.verify_crc()?;
         let is_useless =
-            if header.is_control() { self.transactions.is_marker_of_nothing(batch) } else { self.transactions.is_aborted(header) };
+            if header.is_control() { self.transactions.is_discardable_marker(batch) } else { self.transactions.is_aborted(header) };
         if header.base_offset > self.map.latest_offset() {
             // The round does not reach this far.
             self.keep_whole(batch, out);
@@ -91,7 +91,7 @@ impl Survivors<'_> {
             self.keep_header_if_needed(header, out);
             return Ok(());
         }
-        let verdict = self.judge(batch)?;
+        let verdict = self.select_retained(batch)?;
         let needs_horizon = verdict.has_tombstones && header.delete_horizon_ms().is_none();
         if verdict.kept_count == 0 {
             self.keep_header_if_needed(header, out);
@@ -143,9 +143,9 @@ impl Survivors<'_> {
         })
     }
 
-    fn judge(&mut self, batch: &BatchView<'_>) -> Result<Verdict, BatchError> {
+    fn select_retained(&mut self, batch: &BatchView<'_>) -> Result<RetainedRecords, BatchError> {
         let horizon = batch.header().delete_horizon_ms();
-        let mut verdict = Verdict { kept: Vec::new(), kept_count: 0, has_tombstones: false };
+        let mut verdict = RetainedRecords { kept: Vec::new(), kept_count: 0, has_tombstones: false };
         batch.visit_records::<BatchError>(DecompressionLimits::default(), |record| {
             let kept = self.keeps(&record, horizon);
             verdict.kept.push(kept);

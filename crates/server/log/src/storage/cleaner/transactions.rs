@@ -25,7 +25,7 @@ pub(super) struct Transactions {
     /// Aborted transactions that have begun and whose marker has not been reached, by producer.
     aborted: HashMap<i64, Ongoing>,
     /// Aborted transactions that have not begun yet, by first offset.
-    to_come: BTreeMap<(i64, i64), AbortedTxn>,
+    upcoming: BTreeMap<(i64, i64), AbortedTxn>,
     /// Aborted transactions whose marker was reached and that still have data. They are the entries
     /// of the new transaction index.
     retained: Vec<AbortedTxn>,
@@ -35,12 +35,12 @@ impl Transactions {
     /// Returns the state before the first batch. `aborted` must hold every aborted transaction that
     /// overlaps the batches to come.
     pub(super) fn new(aborted: Vec<AbortedTxn>) -> Transactions {
-        let to_come = aborted.into_iter().map(|txn| ((txn.first_offset, txn.producer_id), txn)).collect();
-        Transactions { to_come, ..Transactions::default() }
+        let upcoming = aborted.into_iter().map(|txn| ((txn.first_offset, txn.producer_id), txn)).collect();
+        Transactions { upcoming, ..Transactions::default() }
     }
 
     fn begin_up_to(&mut self, offset: i64) {
-        while let Some(entry) = self.to_come.first_entry().filter(|entry| entry.key().0 <= offset) {
+        while let Some(entry) = self.upcoming.first_entry().filter(|entry| entry.key().0 <= offset) {
             let txn = entry.remove();
             // If the producer still has an entry, that transaction's data and later its marker were
             // removed earlier.
@@ -69,7 +69,7 @@ impl Transactions {
     /// Notes a control batch. Returns whether it is useless, because it is empty or none of its
     /// transaction's data is left. Control records other than transaction markers are never
     /// useless.
-    pub(super) fn is_marker_of_nothing(&mut self, batch: &BatchView<'_>) -> bool {
+    pub(super) fn is_discardable_marker(&mut self, batch: &BatchView<'_>) -> bool {
         let header = batch.header();
         self.begin_up_to(header.last_offset());
         let Some(Ok(record)) = batch.records().next() else { return true };
@@ -125,24 +125,24 @@ mod tests {
         let mut transactions = Transactions::new(vec![aborted(1, 0, 2)]);
         assert!(transactions.is_aborted(view(&data(1, 0)).header()));
         assert!(!transactions.is_aborted(view(&data(2, 1)).header()));
-        assert!(!transactions.is_marker_of_nothing(&view(&marker(1, 2, false))));
+        assert!(!transactions.is_discardable_marker(&view(&marker(1, 2, false))));
         assert_eq!(transactions.take_retained(), [aborted(1, 0, 2)]);
         // The next transaction of the same producer commits.
         assert!(!transactions.is_aborted(view(&data(1, 3)).header()));
-        assert!(!transactions.is_marker_of_nothing(&view(&marker(1, 4, true))));
-        assert!(!transactions.is_marker_of_nothing(&view(&marker(2, 5, true))));
+        assert!(!transactions.is_discardable_marker(&view(&marker(1, 4, true))));
+        assert!(!transactions.is_discardable_marker(&view(&marker(2, 5, true))));
     }
 
     #[test]
-    fn a_marker_without_data_is_of_no_use() {
+    fn a_marker_without_data_is_discardable() {
         let mut transactions = Transactions::new(vec![aborted(1, 0, 5)]);
-        assert!(transactions.is_marker_of_nothing(&view(&marker(1, 5, false))));
-        assert!(transactions.is_marker_of_nothing(&view(&marker(2, 6, true))));
+        assert!(transactions.is_discardable_marker(&view(&marker(1, 5, false))));
+        assert!(transactions.is_discardable_marker(&view(&marker(2, 6, true))));
         assert_eq!(transactions.take_retained(), []);
     }
 
     #[test]
-    fn a_batch_after_the_end_of_an_aborted_transaction_is_not_of_it() {
+    fn a_batch_after_an_aborted_transaction_is_not_aborted() {
         let mut transactions = Transactions::new(vec![aborted(1, 0, 5)]);
         assert!(!transactions.is_aborted(view(&data(1, 7)).header()));
     }

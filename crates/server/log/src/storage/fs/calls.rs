@@ -18,8 +18,8 @@ use ottla_wire::internal::sync::Mutex;
 use crate::storage::errors::StorageError;
 
 static THREADS: Mutex<Vec<Weak<Thread>>> = Mutex::new(Vec::new());
-static BARRED: Mutex<Vec<Barred>> = Mutex::new(Vec::new());
-static IS_ANY_BARRED: AtomicBool = AtomicBool::new(false);
+static BLOCKED_DIRS: Mutex<Vec<BlockedDir>> = Mutex::new(Vec::new());
+static IS_ANY_BLOCKED: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static THREAD: Arc<Thread> = {
@@ -91,23 +91,23 @@ pub(in crate::storage) fn threads() -> Vec<Arc<Thread>> {
 }
 
 /// A hung directory in which new file calls fail.
-pub(in crate::storage) struct Barred {
+pub(in crate::storage) struct BlockedDir {
     pub(in crate::storage) dir: PathBuf,
     /// Directories inside it that may be other disks.
     pub(in crate::storage) except: Vec<PathBuf>,
     pub(in crate::storage) error: StorageError,
 }
 
-impl Barred {
+impl BlockedDir {
     fn covers(&self, path: &Path) -> bool {
         path.starts_with(&self.dir) && !self.except.iter().any(|inner| path.starts_with(inner))
     }
 }
 
 /// Makes all later file calls in the directory fail until the process exits.
-pub(in crate::storage) fn bar(barred: Barred) {
-    BARRED.lock().push(barred);
-    IS_ANY_BARRED.store(true, Ordering::Release);
+pub(in crate::storage) fn block_dir(barred: BlockedDir) {
+    BLOCKED_DIRS.lock().push(barred);
+    IS_ANY_BLOCKED.store(true, Ordering::Release);
 }
 
 /// A file call of this thread. It lasts until this is dropped.
@@ -141,8 +141,8 @@ impl Call {
     }
 
     fn begin(path: &Path, is_bulk: bool) -> Result<Call, StorageError> {
-        if IS_ANY_BARRED.load(Ordering::Acquire)
-            && let Some(barred) = BARRED.lock().iter().find(|barred| barred.covers(path))
+        if IS_ANY_BLOCKED.load(Ordering::Acquire)
+            && let Some(barred) = BLOCKED_DIRS.lock().iter().find(|barred| barred.covers(path))
         {
             return Err(barred.error.clone());
         }

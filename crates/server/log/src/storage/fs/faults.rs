@@ -241,19 +241,19 @@ fn disks() -> MutexGuard<'static, Vec<(PathBuf, Arc<Mutex<Unsynced>>)>> {
     DISKS.lock()
 }
 
-struct Found(Arc<Mutex<Unsynced>>);
+struct DiskHandle(Arc<Mutex<Unsynced>>);
 
-impl Found {
+impl DiskHandle {
     fn lock(&self) -> MutexGuard<'_, Unsynced> {
         self.0.lock()
     }
 }
 
-fn disk_of(path: &Path) -> Option<Found> {
+fn disk_of(path: &Path) -> Option<DiskHandle> {
     if COUNT.load(Ordering::Acquire) == 0 {
         return None;
     }
-    disks().iter().find(|(root, _)| path.starts_with(root)).map(|(_, disk)| Found(Arc::clone(disk)))
+    disks().iter().find(|(root, _)| path.starts_with(root)).map(|(_, disk)| DiskHandle(Arc::clone(disk)))
 }
 
 /// Returns a temporary directory, in memory if the system supports it.
@@ -296,7 +296,7 @@ impl Disk {
 
     /// Loses a random part of the unsynced changes. No file here may stay open across this call.
     pub(crate) fn cut_power(&self, random: &mut Random) {
-        Found(Arc::clone(&self.unsynced)).lock().cut(random);
+        DiskHandle(Arc::clone(&self.unsynced)).lock().cut(random);
     }
 }
 
@@ -568,7 +568,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_takes_a_part_and_then_nothing_but_can_be_read() {
+    fn a_full_disk_writes_partially_and_stays_readable() {
         let disk = Disk::new();
         let path = disk.dir().join("file");
         write(&path, b"old").expect("written");
@@ -584,7 +584,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_in_pieces_are_put_together() {
+    fn short_reads_are_reassembled() {
         let disk = Disk::new();
         let path = disk.dir().join("file");
         write(&path, b"0123456789").expect("written");

@@ -14,14 +14,14 @@ use super::{Call, LOCK_FILE, StorageError, failed, faults, sync_dir, unsynced, w
 /// On macOS, `fsync` only hands a file to the drive. The syncs of the standard library also flush
 /// the drive's cache (`F_FULLFSYNC`), which takes far longer, so only the last sync does that.
 pub(super) fn sync_below(dir: &Path) -> Result<(), StorageError> {
-    hand_over_entries(dir)?;
+    fsync_entries(dir)?;
     sync_dir(dir)
 }
 
-fn hand_over_entries(dir: &Path) -> Result<(), StorageError> {
+fn fsync_entries(dir: &Path) -> Result<(), StorageError> {
     // Closing any descriptor of the lock file would give up the node's lock.
     for path in list_with(dir, |path, _| !path.ends_with(LOCK_FILE))? {
-        match hand_over(&path) {
+        match fsync_path(&path) {
             Err(error) if error.reason.kind() == ErrorKind::NotFound => {}
             handed_over => handed_over?,
         }
@@ -29,10 +29,10 @@ fn hand_over_entries(dir: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-fn hand_over(path: &Path) -> Result<(), StorageError> {
+fn fsync_path(path: &Path) -> Result<(), StorageError> {
     let found = Call::on(path).and_then(|_call| fs::metadata(path).map_err(failed(path)))?;
     if found.is_dir() {
-        hand_over_entries(path)?;
+        fsync_entries(path)?;
     } else if !found.is_file() {
         // Opening a named pipe would wait for its writer.
         return Ok(());

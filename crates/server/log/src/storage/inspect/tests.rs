@@ -14,7 +14,7 @@ fn written(name: &str, content: &[u8]) -> (tempfile::TempDir, PathBuf) {
 }
 
 #[test]
-fn zeroes_behind_a_batch_are_told_from_damage() {
+fn padding_is_distinguished_from_corruption() {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.append(0, None, None, &[]).expect("appended");
     let mut content = builder.finish_vec().expect("finished");
@@ -32,7 +32,7 @@ fn zeroes_behind_a_batch_are_told_from_damage() {
 }
 
 #[test]
-fn a_length_of_zero_is_named_with_its_file() {
+fn a_zero_length_error_names_the_file() {
     let (_dir, path) = written("00000000000000000000.log", &[0; 100]);
     let log = LogFile::open(&path).expect("opened");
     let error = log.batches(0, u64::MAX).next_batch().expect_err("no batch").to_string();

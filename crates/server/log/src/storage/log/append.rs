@@ -11,7 +11,7 @@ use std::num::NonZeroU32;
 use ottla_wire::protocol::batch::BatchHeader;
 use ottla_wire::protocol::compression::Compression;
 
-use super::flush_settings::asks_for_syncs;
+use super::flush_settings::requires_syncs;
 use super::{Log, OffsetMetadata, Writer};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::{AppendError, StorageError};
@@ -260,12 +260,12 @@ impl Log {
                 }
             }
             let update = updates.entry(producer_id).or_insert_with(|| {
-                producers.prepare_update(producer_id).by_rules_of(transaction.version, producers.verifications.get(producer_id))
+                producers.prepare_update(producer_id).with_txn_rules(transaction.version, producers.verifications.get(producer_id))
             });
             match update.append(&producer_batch, origin, &self.topic_partition) {
                 Ok(completed) => completed_txns.extend(completed),
                 Err(error @ AppendError::OutOfOrderSequence(_)) if origin == AppendOrigin::Client => {
-                    return self.find_forgotten(writer, &producer_batch)?.map(|known| info.of_duplicate(known)).ok_or(error);
+                    return self.search_duplicate(writer, &producer_batch)?.map(|known| info.of_duplicate(known)).ok_or(error);
                 }
                 Err(error) => return Err(error),
             }
@@ -333,8 +333,8 @@ impl Log {
         }
         writer.producers.set_map_end_offset(next_offset);
         self.update_first_unstable(writer)?;
-        if asks_for_syncs(config) {
-            self.follow_flush_settings(writer, config)?;
+        if requires_syncs(config) {
+            self.apply_flush_settings(writer, config)?;
         }
         Ok(())
     }

@@ -128,6 +128,6 @@ impl Log {
         let mut older = epochs.without_entries();
         older.replace(earlier);
         epochs.prepend(older);
-        self.note(epochs.truncate_from_start(start).and_then(|()| epochs.write_news()))
+        self.note(epochs.truncate_from_start(start).and_then(|()| epochs.write_if_dirty()))
     }
 }

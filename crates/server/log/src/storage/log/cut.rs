@@ -1,4 +1,4 @@
-//! Quarantines committed records before a follower truncates them; see [`CutRecords`].
+//! Quarantines committed records before a follower truncates them; see [`TruncatedRecords`].
 //!
 //! Invariant: the log is truncated only after the quarantined copy is durable.
 
@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Log;
-use crate::storage::cut_records::CutRecords;
+use crate::storage::truncated_records::TruncatedRecords;
 use crate::storage::dir_names::stray_name;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::segment::{LOG_SUFFIX, Segment, segment_path};
 
-struct Piece {
+struct SegmentTail {
     segment: Arc<Segment>,
     position: u64,
     /// The truncation deletes the whole file, so a hard link preserves it.
@@ -24,7 +24,7 @@ impl Log {
     #[doc(hidden)]
     pub fn truncate_keeping_committed(&self, offset: i64) -> Result<bool, StorageError> {
         let offset = self.note(self.before_gap(offset))?;
-        match self.set_committed_aside(offset) {
+        match self.quarantine_committed(offset) {
             Ok(()) => self.truncate_to(offset),
             // The disk may well have space for appends, so it does not count as full.
             Err(error) if error.is_full() => Err(error),
@@ -39,7 +39,7 @@ impl Log {
         Ok(segment.map_or(Ok(offset), |segment| segment.end_below(offset))?.max(self.log_start_offset().min(offset)))
     }
 
-    fn set_committed_aside(&self, offset: i64) -> Result<(), StorageError> {
+    fn quarantine_committed(&self, offset: i64) -> Result<(), StorageError> {
         let _writer = self.open_writer()?;
         let (first_offset, high_watermark) = (offset.max(self.local_log_start_offset()), self.high_watermark());
         if first_offset >= high_watermark {
@@ -50,16 +50,16 @@ impl Log {
             let base_offset = segment.base_offset();
             let position = if base_offset == start.segment_base_offset { start.position } else { 0 };
             let is_linked = position == 0 && base_offset > offset && base_offset != active;
-            (base_offset >= start.segment_base_offset && position < segment.size_bytes()).then_some(Piece { segment, position, is_linked })
+            (base_offset >= start.segment_base_offset && position < segment.size_bytes()).then_some(SegmentTail { segment, position, is_linked })
         };
-        let pieces: Vec<Piece> = self.all_segments().into_iter().filter_map(piece).collect();
+        let pieces: Vec<SegmentTail> = self.all_segments().into_iter().filter_map(piece).collect();
         let stray = self.dir().with_file_name(stray_name(&self.topic_partition));
         let copied = pieces.iter().filter(|piece| !piece.is_linked).map(|piece| piece.segment.size_bytes() - piece.position);
         if copied.sum::<u64>() > fs::space(&self.dir())?.1 {
             return Err(StorageError::new(stray, std::io::ErrorKind::StorageFull.into()));
         }
         let previous_epoch = self.epoch_of(first_offset - 1).unwrap_or(-1);
-        let cut = CutRecords { topic_id: self.topic_id(), first_offset, previous_epoch, high_watermark };
+        let cut = TruncatedRecords { topic_id: self.topic_id(), first_offset, previous_epoch, high_watermark };
         write(&stray, &pieces, &cut).inspect_err(|_| drop(fs::remove_dir_all(&stray)))?;
         tracing::error!(
             "{}: cutting offsets {first_offset} to {}, which were committed; they are kept in {}, and ottla check says how to restore them",
@@ -72,11 +72,11 @@ impl Log {
     }
 }
 
-fn write(stray: &Path, pieces: &[Piece], cut: &CutRecords) -> Result<(), StorageError> {
-    let dir = CutRecords::segments_dir(stray);
+fn write(stray: &Path, pieces: &[SegmentTail], cut: &TruncatedRecords) -> Result<(), StorageError> {
+    let dir = TruncatedRecords::segments_dir(stray);
     fs::create_dir(stray)?;
     fs::create_dir(&dir)?;
-    for Piece { segment, position, is_linked } in pieces {
+    for SegmentTail { segment, position, is_linked } in pieces {
         let path = segment_path(&dir, segment.base_offset(), LOG_SUFFIX, "");
         // Some file systems have no links.
         if !is_linked || fs::hard_link(segment.path(), &path).is_err() {

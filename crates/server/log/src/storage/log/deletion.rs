@@ -17,7 +17,7 @@ use crate::storage::fs;
 use crate::storage::segment::{DELETED_SUFFIX, INDEX_SUFFIX, Segment, segment_path};
 
 /// The renamed files of a segment.
-pub(super) struct Deleted {
+pub(super) struct DeletedFiles {
     /// The earliest time to unlink them (monotonic, ms).
     due_ms: u64,
     base_offset: i64,
@@ -25,7 +25,7 @@ pub(super) struct Deleted {
     paths: Vec<PathBuf>,
 }
 
-impl Deleted {
+impl DeletedFiles {
     /// Notes that the log's directory is now called `dir`. The files go with that directory.
     pub(super) fn follow_dir(self, dir: &Path) {
         if let Some(segment) = self.segment.upgrade() {
@@ -79,7 +79,7 @@ impl Log {
 
     fn schedule(&self, writer: &mut Writer, base_offset: i64, segment: Weak<Segment>, paths: Vec<PathBuf>) {
         let due_ms = self.clock.monotonic_ms().saturating_add_signed(self.config().file_delete_delay_ms.max(0));
-        writer.deleted.push(Deleted { due_ms, base_offset, segment, paths });
+        writer.deleted.push(DeletedFiles { due_ms, base_offset, segment, paths });
         self.chores.note_deletion(due_ms);
     }
 
@@ -92,7 +92,7 @@ impl Log {
         }
         loop {
             let mut writer = self.writer();
-            let is_due = |deleted: &Deleted| deleted.due_ms <= now_ms && deleted.segment.strong_count() == 0;
+            let is_due = |deleted: &DeletedFiles| deleted.due_ms <= now_ms && deleted.segment.strong_count() == 0;
             if let Some(due_ms) = writer.deleted.iter().filter(|deleted| !is_due(deleted)).map(|deleted| deleted.due_ms).min() {
                 self.chores.note_deletion(due_ms);
             }

@@ -68,7 +68,7 @@ impl Syncs {
     }
 }
 
-pub(super) fn asks_for_syncs(config: &LogConfig) -> bool {
+pub(super) fn requires_syncs(config: &LogConfig) -> bool {
     config.flush_messages != NEVER || config.flush_ms != NEVER
 }
 
@@ -76,7 +76,7 @@ impl Log {
     /// Returns whether `flush.messages` or `flush.ms` is set.
     #[doc(hidden)]
     pub fn has_flush_settings(&self) -> bool {
-        asks_for_syncs(&self.config())
+        requires_syncs(&self.config())
     }
 
     /// Leaves the syncs that the flush settings ask for to `syncer`.
@@ -97,7 +97,7 @@ impl Log {
     }
 
     /// Called at the end of an append to a log with flush settings.
-    pub(super) fn follow_flush_settings(&self, writer: &mut Writer, config: &LogConfig) -> Result<(), StorageError> {
+    pub(super) fn apply_flush_settings(&self, writer: &mut Writer, config: &LogConfig) -> Result<(), StorageError> {
         match self.syncs.syncer() {
             Some(syncer) => self.ask(&*syncer, config),
             None if self.log_end_offset() - self.recovery_point() >= config.flush_messages => self.flush_segments(writer)?,

@@ -75,7 +75,7 @@ pub const LATEST_TIERED_TIMESTAMP: i64 = -5;
 pub const EARLIEST_PENDING_UPLOAD_TIMESTAMP: i64 = -6;
 
 #[derive(Clone, Copy)]
-struct Wanted {
+struct ReadParams {
     fetch_offset: i64,
     max_bytes: usize,
     min_one_message: bool,
@@ -83,7 +83,7 @@ struct Wanted {
 }
 
 /// Verifies `len` bytes from `start`. Returns the intact length, or fails if that is 0.
-fn sound_len(segment: &Segment, start: Position, fetch_offset: i64, len: usize) -> Result<usize, StorageError> {
+fn intact_len(segment: &Segment, start: Position, fetch_offset: i64, len: usize) -> Result<usize, StorageError> {
     let from = Boundary { position: start.position, offset: start.base_offset.min(fetch_offset).max(segment.base_offset()) };
     let until = start.position + len as u64;
     let verified = segment.verify(from, until)?;
@@ -108,7 +108,7 @@ impl Log {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        self.read_wanted(Wanted { fetch_offset, max_bytes, min_one_message, trusts_fresh: damage::trusts_fresh_bytes() }, isolation)
+        self.read_with_params(ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh: damage::trusts_fresh_bytes() }, isolation)
     }
 
     /// Returns the whole, verified batches from the one that holds `offset` on: at least one, and else
@@ -120,8 +120,8 @@ impl Log {
 
     #[doc(hidden)]
     pub fn read_verified_up_to(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<Bytes, ReadError> {
-        let wanted = Wanted { fetch_offset: offset, max_bytes, min_one_message: true, trusts_fresh: false };
-        let bytes = match self.read_wanted(wanted, isolation)?.records {
+        let wanted = ReadParams { fetch_offset: offset, max_bytes, min_one_message: true, trusts_fresh: false };
+        let bytes = match self.read_with_params(wanted, isolation)?.records {
             Records::Bytes(bytes) => bytes,
             Records::File(slice) => {
                 let mut bytes = vec![0; slice.len];
@@ -137,7 +137,7 @@ impl Log {
         Ok(bytes.slice(..batches.position()))
     }
 
-    fn read_wanted(&self, wanted: Wanted, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
+    fn read_with_params(&self, wanted: ReadParams, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
         loop {
             let offsets = *self.offsets();
             let info = self.read_at(offsets, wanted, isolation)?;
@@ -149,7 +149,7 @@ impl Log {
         }
     }
 
-    fn read_at(&self, offsets: Offsets, mut wanted: Wanted, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
+    fn read_at(&self, offsets: Offsets, mut wanted: ReadParams, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
         let (fetch_offset, log_end_offset) = (wanted.fetch_offset, offsets.log_end.offset);
         let mut info = ReadInfo {
             records: Records::default(),
@@ -194,8 +194,8 @@ impl Log {
     }
 
     /// Returns false if the records at the fetch offset are no longer local.
-    fn read_below(&self, wanted: Wanted, max: OffsetMetadata, active_base_offset: i64, info: &mut ReadInfo) -> Result<bool, StorageError> {
-        let Wanted { fetch_offset, max_bytes, min_one_message, trusts_fresh } = wanted;
+    fn read_below(&self, wanted: ReadParams, max: OffsetMetadata, active_base_offset: i64, info: &mut ReadInfo) -> Result<bool, StorageError> {
+        let ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh } = wanted;
         let mut candidate = self.floor_segment(fetch_offset);
         if candidate.is_none() {
             return Ok(false);
@@ -223,7 +223,7 @@ impl Log {
             info.first_entry_incomplete = wanted < start.size_bytes;
             let is_trusted = trusts_fresh && base_offset == active_base_offset && segment.is_fresh(start.position) && !segment.is_damaged();
             if !is_trusted && !info.first_entry_incomplete {
-                len = sound_len(&segment, start, fetch_offset, len)?;
+                len = intact_len(&segment, start, fetch_offset, len)?;
             }
             info.records = segment.records(start.position, len)?;
             if let Some(aborted) = &mut info.aborted_transactions {

@@ -12,13 +12,13 @@ use bytes::Bytes;
 use ottla_wire::protocol::batch::{BatchHeader, Batches};
 
 use super::Log;
-use crate::storage::damage::{self, Damage, Spoils};
+use crate::storage::damage::{self, Damage, TaintedState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::segment::Segment;
 
 /// The batches for a repair in place are held in memory.
-const MOST_BYTES: u64 = 64 << 20;
+const MAX_REPAIR_BYTES: u64 = 64 << 20;
 /// Loading removes files whose names end with `.deleted`, in Apache Kafka too.
 const NEW_FILE_SUFFIX: &str = ".repair.deleted";
 const WRITE_TEST_FILE: &str = "write-test.deleted";
@@ -54,7 +54,7 @@ impl From<StorageError> for RepairError {
 
 /// Returns intact batches from `offset` on, from the first source that has them. Stops before the
 /// first batch that fails `is_wanted`, so the result may be empty.
-pub(in crate::storage) fn sound_batches(
+pub(in crate::storage) fn intact_batches(
     log: &Log,
     sources: &[&dyn Source],
     offset: i64,
@@ -118,7 +118,7 @@ impl Log {
     /// Returns whether `source` has an intact batch of this log at `offset`.
     #[doc(hidden)]
     pub fn can_read_from(&self, source: &dyn Source, offset: i64) -> bool {
-        sound_batches(self, &[source], offset, |_| true).is_ok()
+        intact_batches(self, &[source], offset, |_| true).is_ok()
     }
 
     /// Retries unreadable blocks. If some still fail, a test write checks for a dead disk.
@@ -161,7 +161,7 @@ impl Log {
             self.repair_in_new_file(&segment, sources, &path).inspect_err(|_| drop(fs::remove_file(&path)))?
         } else {
             let batches = self.replacement(damage, sources)?;
-            self.set_damage_aside(damage)?;
+            self.quarantine_damage(damage)?;
             let writer = self.open_writer()?;
             if !self.note_unless_full(segment.overwrite(damage, &batches))? {
                 return Err(has_changed());
@@ -179,7 +179,7 @@ impl Log {
     /// transient.
     fn repair_in_new_file(&self, segment: &Arc<Segment>, sources: &[&dyn Source], path: &Path) -> Result<Vec<Damage>, RepairError> {
         let replacements = |damage: &[Damage]| match damage.iter().map(Damage::len).sum::<u64>() {
-            ..=MOST_BYTES => damage.iter().map(|damage| self.replacement(damage, sources)).collect::<Result<Vec<_>, _>>(),
+            ..=MAX_REPAIR_BYTES => damage.iter().map(|damage| self.replacement(damage, sources)).collect::<Result<Vec<_>, _>>(),
             _ => Err(RepairError::NeedsRebuild),
         };
         // The whole segment is read only once the repair is likely to succeed.
@@ -203,7 +203,7 @@ impl Log {
         }
         segment.copy_to(copied..size, &file, path)?;
         fs::sync(&file, path)?;
-        damage.iter().try_for_each(|damage| self.set_damage_aside(damage))?;
+        damage.iter().try_for_each(|damage| self.quarantine_damage(damage))?;
 
         let _writer = self.open_writer()?;
         let is_listed = self.segments().get(&segment.base_offset()).is_some_and(|listed| Arc::ptr_eq(listed, segment));
@@ -219,19 +219,19 @@ impl Log {
         Ok(damage)
     }
 
-    fn set_damage_aside(&self, damage: &Damage) -> Result<(), StorageError> {
-        damage::set_aside(&damage.path, damage.bytes.clone(), &damage::create_aside_dir(&self.dir(), &self.topic_partition)?)
+    fn quarantine_damage(&self, damage: &Damage) -> Result<(), StorageError> {
+        damage::quarantine(&damage.path, damage.bytes.clone(), &damage::create_quarantine_dir(&self.dir(), &self.topic_partition)?)
     }
 
     /// Returns the batches of `sources` that fill the damaged bytes exactly.
     fn replacement(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<Vec<u8>, RepairError> {
         let offsets = &damage.offsets;
-        if damage.spoils != Spoils::Nothing || damage.len() > MOST_BYTES || offsets.is_empty() || offsets.start < self.log_start_offset() {
+        if damage.taints != TaintedState::Nothing || damage.len() > MAX_REPAIR_BYTES || offsets.is_empty() || offsets.start < self.log_start_offset() {
             return Err(RepairError::NeedsRebuild);
         }
         let (mut batches, mut next_offset) = (Vec::new(), offsets.start);
         while next_offset < offsets.end && batches.len() as u64 <= damage.len() {
-            let sound = sound_batches(self, sources, next_offset, |header| header.base_offset < offsets.end)?;
+            let sound = intact_batches(self, sources, next_offset, |header| header.base_offset < offsets.end)?;
             if sound.is_empty() {
                 break;
             }

@@ -57,7 +57,7 @@ impl Log {
         writer.producers.set_map_end_offset(base_offset);
         let opened = writer.producers.take_snapshot(false).and_then(|_| {
             let opened = Segment::open(&dir, base_offset, config, self.clock.now_ms(), true, "");
-            opened.or_else(|error| Segment::remove_begun(&dir, base_offset).and(Err(error)))
+            opened.or_else(|error| Segment::remove_partial(&dir, base_offset).and(Err(error)))
         });
         self.segments_mut().insert(base_offset, Arc::new(opened?));
         let is_synced = {

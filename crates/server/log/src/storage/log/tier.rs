@@ -19,7 +19,7 @@ use ottla_wire::internal::sync::Mutex;
 
 use super::Log;
 use crate::storage::errors::StorageError;
-use crate::storage::tier_signs::{self, Signs};
+use crate::storage::tier_markers::{self, TierMarkers};
 
 /// The configs of a tiered topic. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +85,7 @@ struct State {
     config: Option<TierConfig>,
     /// Where a loaded log starts if it turns out to be tiered.
     earlier_start: Option<i64>,
-    signs: Signs,
+    signs: TierMarkers,
     /// The highest remote offset, and the truncation count at which it is valid.
     highest_remote: Option<(i64, u64)>,
     /// The last offset confirmed in remote storage, with its truncation count.
@@ -98,9 +98,9 @@ struct State {
 }
 
 impl Tier {
-    pub(super) fn loaded(earlier_start: Option<i64>, signs: Signs) -> Tier {
+    pub(super) fn loaded(earlier_start: Option<i64>, signs: TierMarkers) -> Tier {
         let tier = Tier::default();
-        if earlier_start.is_some() || signs != Signs::default() {
+        if earlier_start.is_some() || signs != TierMarkers::default() {
             *tier.lock() = State { earlier_start, signs, ..State::default() };
         }
         tier
@@ -155,7 +155,7 @@ impl Log {
         let mut writer = self.open_writer()?;
         if config.is_some() {
             if !known.signs.was_tiered {
-                self.note(tier_signs::write_tiered(&self.dir(), true))?;
+                self.note(tier_markers::write_tiered(&self.dir(), true))?;
             }
             self.cleaning.abort();
             let (mut offsets, mut tier) = (self.offsets(), self.tier.lock());
@@ -173,7 +173,7 @@ impl Log {
             // Older epochs would make the next load assume that remote records exist.
             self.note(self.epochs().truncate_from_start(start))?;
             if known.signs.was_tiered {
-                self.note(tier_signs::write_tiered(&self.dir(), false))?;
+                self.note(tier_markers::write_tiered(&self.dir(), false))?;
             }
             *self.tier.lock() = State::default();
         }
@@ -208,7 +208,7 @@ impl Log {
     pub fn set_lost_end(&self, has_lost_end: bool) -> Result<(), StorageError> {
         if self.has_lost_end() != has_lost_end {
             let _writer = self.open_writer()?;
-            self.note(tier_signs::write_lost_end(&self.dir(), has_lost_end))?;
+            self.note(tier_markers::write_lost_end(&self.dir(), has_lost_end))?;
             self.tier.lock().signs.has_lost_end = has_lost_end;
         }
         Ok(())

@@ -12,7 +12,7 @@ use crate::storage::dir_checkpoints;
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs;
 use crate::storage::loader;
-use crate::storage::segment::{Found, Segment};
+use crate::storage::segment::{OffsetLookup, Segment};
 
 impl Log {
     /// For DeleteRecords: moves the log start offset to `offset`, durably, and returns it. Fails with
@@ -138,7 +138,7 @@ impl Log {
     /// Rounds `offset` down to the start of its corrupt range, which can only be removed whole.
     fn before_damage(&self, offset: i64) -> Result<i64, StorageError> {
         let found = self.floor_segment(offset).map(|segment| segment.find(offset, segment.size_bytes())).transpose()?;
-        Ok(if let Some(Found::Damage(damage)) = found { damage.offsets.start.min(offset) } else { offset })
+        Ok(if let Some(OffsetLookup::Damage(damage)) = found { damage.offsets.start.min(offset) } else { offset })
     }
 
     /// Empties the log, which continues at `offset`.

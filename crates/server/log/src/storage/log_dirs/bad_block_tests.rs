@@ -174,7 +174,7 @@ fn replicas_with_different_bad_blocks_repair_each_other() {
 }
 
 #[test]
-fn a_log_that_is_compacted_otherwise_than_its_source_is_copied_despite_a_bad_block() {
+fn a_differently_compacted_log_is_rebuilt_despite_a_bad_block() {
     let [replica, source] = [true; 2].map(transactional);
     clean_within(&source.log(), &source.node.clock, 1 << 20).expect("compacted");
     let _bad = BadSector::new(&replica.segment(0), 0);
@@ -248,7 +248,7 @@ fn a_repair_that_fails_at_any_step_loses_nothing() {
         replica.scrub();
         replica.log().flush().expect("flushed");
         replica.dirs.checkpoint_offsets();
-        let source = Fetched(sound.log().read_verified(50, 1 << 20).expect("read"));
+        let source = MemorySource(sound.log().read_verified(50, 1 << 20).expect("read"));
         faults::fail_with(operations, ErrorKind::Other);
         let repaired = replica.log().repair(&replica.log().damage()[0], &[&source]);
         faults::clear();
@@ -263,15 +263,15 @@ fn a_repair_that_fails_at_any_step_loses_nothing() {
 }
 
 /// A source in memory, which faults of the disk do not reach.
-struct Fetched(Bytes);
+struct MemorySource(Bytes);
 
-impl std::fmt::Display for Fetched {
+impl std::fmt::Display for MemorySource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("the other replica")
     }
 }
 
-impl Source for Fetched {
+impl Source for MemorySource {
     fn read(&self, offset: i64) -> Result<Bytes, String> {
         let before = Batches::new(&self.0).flatten().take_while(|batch| batch.header().last_offset() < offset);
         Ok(self.0.slice(before.map(|batch| batch.bytes().len()).sum::<usize>()..))

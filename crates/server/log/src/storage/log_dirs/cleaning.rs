@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 
-use super::{Hosted, LogDirs};
+use super::{HostedLog, LogDirs};
 use crate::storage::checkpoint::CLEANER_OFFSET_CHECKPOINT;
 use crate::storage::cleaner::{self, CleanError, Cleanable, Cleaner, CleanerConfig, Throttle};
 use crate::storage::errors::StorageError;
@@ -35,7 +35,7 @@ pub struct CleanerMetrics {
     pub uncleanable: Vec<(std::path::PathBuf, Vec<TopicPartition>)>,
 }
 
-pub(super) struct Cleaners {
+pub(super) struct SharedCleanerState {
     config: RwLock<Arc<CleanerConfig>>,
     throttle: Throttle,
     choosing: Mutex<()>,
@@ -53,9 +53,9 @@ struct Compacted {
     partitions: Vec<TopicPartition>,
 }
 
-impl Default for Cleaners {
-    fn default() -> Cleaners {
-        Cleaners {
+impl Default for SharedCleanerState {
+    fn default() -> SharedCleanerState {
+        SharedCleanerState {
             config: RwLock::default(),
             throttle: Throttle::new(),
             choosing: Mutex::default(),
@@ -111,7 +111,7 @@ impl LogDirs {
     }
 
     /// Returns the logs in online directories whose policy includes compaction, sorted by partition.
-    fn compacted(&self) -> Vec<Hosted> {
+    fn compacted(&self) -> Vec<HostedLog> {
         let logs = self.hosted();
         let mut known = self.cleaners.compacted.lock();
         let as_of = (logs.insertions, self.chores.config_changes());
@@ -123,12 +123,12 @@ impl LogDirs {
         found.filter(|hosted| self.is_online(hosted)).cloned().collect()
     }
 
-    fn filthiest(&self) -> Option<(Hosted, Cleanable)> {
+    fn filthiest(&self) -> Option<(HostedLog, Cleanable)> {
         let now_ms = self.options.clock.now_ms();
         let mut compacted = self.compacted();
         // A tiered topic can inherit compaction from a changed default, but its older values are remote.
         compacted.retain(|hosted| hosted.log.cleaning().is_idle() && !hosted.log.is_tiered() && !hosted.log.is_uncleanable());
-        let (mut filthiest, mut max_ratio, mut max_overdue_ms) = (None::<(f64, Hosted, Cleanable)>, 0.0f64, 0);
+        let (mut filthiest, mut max_ratio, mut max_overdue_ms) = (None::<(f64, HostedLog, Cleanable)>, 0.0f64, 0);
         for hosted in compacted {
             let Ok(found) = self.dirs[hosted.dir].health.note(cleaner::cleanable(&hosted.log, now_ms)) else { continue };
             if found.checkpoint_is_invalid {
@@ -152,7 +152,7 @@ impl LogDirs {
     }
 
     /// Returns whether more of the log is clean than before.
-    fn clean_log(&self, hosted: &Hosted, cleanable: &Cleanable) -> bool {
+    fn clean_log(&self, hosted: &HostedLog, cleanable: &Cleanable) -> bool {
         let (log, clock) = (&hosted.log, &self.options.clock);
         let topic_partition = log.topic_partition();
         let (config, began_ms) = (self.cleaner_config(), clock.monotonic_ms());
@@ -221,7 +221,7 @@ impl LogDirs {
     /// Applies retention to compacted logs. A log that is being cleaned keeps its segments until
     /// its round ends.
     fn delete_old_segments_of_compacted(&self) {
-        for Hosted { log, .. } in self.compacted().iter().filter(|hosted| hosted.log.config().cleanup_policy.compact) {
+        for HostedLog { log, .. } in self.compacted().iter().filter(|hosted| hosted.log.config().cleanup_policy.compact) {
             if self.cleaners.stopping.load(Ordering::Acquire) {
                 return;
             }

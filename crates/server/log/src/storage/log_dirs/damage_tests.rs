@@ -251,7 +251,7 @@ fn the_active_segment_is_verified_for_a_copy_and_once_it_has_aged() {
 }
 
 #[test]
-fn a_segment_that_has_lost_its_end_is_damaged_and_not_short() {
+fn a_segment_with_a_lost_tail_is_reported_as_corrupt() {
     let (sound, replica) = (Replica::filled(), Replica::filled());
     let (path, batch_bytes) = (replica.segment(1), replica.log().size_bytes() / BATCHES as u64);
     let replica = replica.restart(|_| fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, batch_bytes * 2).expect("cut"));
@@ -302,7 +302,7 @@ fn a_source_with_the_same_damage_or_a_hole_repairs_nothing() {
 }
 
 #[test]
-fn a_log_that_is_compacted_otherwise_than_its_source_is_replaced_whole() {
+fn a_differently_compacted_log_is_rebuilt_entirely() {
     let [replica, source] = [true; 2].map(transactional);
     clean_within(&source.log(), &source.node.clock, 1 << 20).expect("compacted");
     overwrite(&replica.segment(0), 0, &[0; 300]);
@@ -340,7 +340,7 @@ fn recovery_keeps_the_segments_after_a_damaged_end_and_the_synced_bytes_that_it_
 }
 
 #[test]
-fn a_scrub_goes_on_after_a_restart_where_it_was() {
+fn a_scrub_resumes_after_a_restart() {
     let (replica, _) = zeroed();
     let total = replica.content().len() as u64;
     let mut scrub = Scrub::resume(Arc::clone(&replica.dirs), 0);
@@ -468,7 +468,7 @@ fn a_base_offset_that_is_too_low_is_found_by_a_read_that_begins_there() {
 }
 
 #[test]
-fn two_replicas_that_are_compacted_otherwise_and_both_damaged_repair_each_other() {
+fn differently_compacted_corrupt_replicas_repair_each_other() {
     let [first, second] = [true; 2].map(transactional);
     clean_within(&second.log(), &second.node.clock, 1 << 20).expect("compacted");
     let last_values = |replica: &Replica| last_values(committed(&replica.log(), 1000));
@@ -483,7 +483,7 @@ fn two_replicas_that_are_compacted_otherwise_and_both_damaged_repair_each_other(
 }
 
 #[test]
-fn an_accepted_loss_takes_only_the_damaged_offsets() {
+fn accept_loss_removes_only_the_corrupt_offsets() {
     let (replica, offset) = zeroed();
     let replica = replica.restart(take_damage_out);
     let records = crate::storage::log::tests::records_from(&replica.log(), 0, 1000, FetchIsolation::HighWatermark);
@@ -515,7 +515,7 @@ fn a_copy_that_was_cut_in_a_gap_gets_the_records_that_fill_it() {
 }
 
 #[test]
-fn a_segment_whose_log_is_gone_is_damage_while_its_index_is_there() {
+fn an_orphan_index_reveals_a_lost_segment() {
     for n in [0, 1] {
         let (sound, replica) = (Replica::filled(), Replica::filled());
         let (path, segments) = (replica.segment(n), sound.log().all_segments());
@@ -528,7 +528,7 @@ fn a_segment_whose_log_is_gone_is_damage_while_its_index_is_there() {
 }
 
 #[test]
-fn a_log_that_is_gone_or_shortened_is_damage_before_a_checkpoint_knows_that_it_was_synced() {
+fn a_lost_or_short_segment_is_detected_before_the_next_checkpoint() {
     for (n, batches_left) in [(0, Some(0)), (1, Some(0)), (1, Some(3)), (1, None)] {
         let (sound, mut replica) = (Replica::filled(), Replica::filled());
         let (path, segments) = (replica.segment(n), sound.log().all_segments());
@@ -550,7 +550,7 @@ fn a_log_that_is_gone_or_shortened_is_damage_before_a_checkpoint_knows_that_it_w
 }
 
 #[test]
-fn a_log_that_is_gone_is_damage_beside_the_files_that_compaction_has_replaced() {
+fn a_lost_segment_is_detected_despite_compaction_leftovers() {
     let replica = transactional(true);
     clean_within(&replica.log(), &replica.node.clock, 1 << 20).expect("compacted");
     let path = replica.segment(1);
@@ -593,7 +593,7 @@ fn a_time_index_that_has_lost_its_end_hides_no_record() {
 }
 
 #[test]
-fn a_first_segment_of_one_batch_that_is_gone_is_damage_after_a_kill_too() {
+fn a_lost_single_batch_first_segment_is_detected_after_a_kill() {
     let replica = Replica::empty(false);
     for _ in 0..3 {
         replica.log().roll().expect("rolled");

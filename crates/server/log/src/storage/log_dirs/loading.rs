@@ -13,19 +13,19 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 
 use super::{
-    CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX, HIGH_WATERMARK_CHECKPOINT, Hosted,
+    CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX, HIGH_WATERMARK_CHECKPOINT, HostedLog,
     LOG_START_OFFSET_CHECKPOINT, LogDirs, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE, STRAY_DIR_SUFFIX, checkpoint, clean_shutdown,
     moves,
 };
 use crate::storage::config::LogConfig;
-use crate::storage::cut_records::CutRecords;
+use crate::storage::truncated_records::TruncatedRecords;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::load_progress::LoadProgress;
 use crate::storage::log::{Log, LogOptions, parse_topic_partition_name};
 
 /// The time between two progress messages in the program's log.
-const SAY_EVERY_MS: u64 = 1000;
+const PROGRESS_INTERVAL_MS: u64 = 1000;
 
 /// Returns the config of a topic.
 pub(super) type Configs<'a> = &'a (dyn Fn(&str) -> Arc<LogConfig> + Sync);
@@ -49,7 +49,7 @@ impl Checkpoints {
     }
 }
 
-type Found = Vec<(PathBuf, TopicPartition)>;
+type LogPaths = Vec<(PathBuf, TopicPartition)>;
 
 impl LogDirs {
     /// Loads every partition's log, in parallel. `config` returns a topic's config. A directory
@@ -57,7 +57,7 @@ impl LogDirs {
     pub fn load(&self, config: Configs<'_>) {
         self.load_before_metadata(config);
         self.forget_clean_shutdown();
-        self.settle_duplicates(&|_| true);
+        self.resolve_duplicates(&|_| true);
         self.pause_cleaning_of_moves();
     }
 
@@ -114,7 +114,7 @@ impl LogDirs {
                 self.load_log(index, path, topic_partition, &checkpoints, config)
                     .inspect_err(|_| has_failed.store(true, Ordering::Release))?;
                 progress.logs_loaded.fetch_add(1, Ordering::AcqRel);
-                self.say_how_far(dir, loaded.fetch_add(1, Ordering::Relaxed) + 1, count, &said_ms, progress);
+                self.log_progress(dir, loaded.fetch_add(1, Ordering::Relaxed) + 1, count, &said_ms, progress);
             }
             Ok(())
         };
@@ -128,7 +128,7 @@ impl LogDirs {
         for (path, topic_partition) in futures {
             let options = self.log_options(dir, path, &topic_partition, config(&topic_partition.topic));
             let log = Log::load(LogOptions { had_clean_shutdown: dir.had_clean_shutdown, ..options }, false)?;
-            self.futures().insert(topic_partition, Hosted { dir: index, log: Arc::new(log) });
+            self.futures().insert(topic_partition, HostedLog { dir: index, log: Arc::new(log) });
             progress.logs_loaded.fetch_add(1, Ordering::AcqRel);
         }
         if count > 0 {
@@ -139,8 +139,8 @@ impl LogDirs {
 
     /// Returns the logs in a directory, and the future replicas there. Schedules directories that
     /// are marked as deleted for removal.
-    fn find_logs(&self, dir: &Dir) -> Result<(Found, Found), StorageError> {
-        let (mut found, mut futures) = (Found::new(), Found::new());
+    fn find_logs(&self, dir: &Dir) -> Result<(LogPaths, LogPaths), StorageError> {
+        let (mut found, mut futures) = (LogPaths::new(), LogPaths::new());
         for path in fs::list_dirs(&dir.path)? {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or("");
             if name == CLUSTER_METADATA_DIR || name == REMOTE_LOG_INDEX_CACHE {
@@ -150,7 +150,7 @@ impl LogDirs {
                 self.deleted().push((self.due_ms(LogConfig::default().file_delete_delay_ms), path));
             } else if let Some(topic_partition) = moves::parse_future_name(&path) {
                 futures.push((path, topic_partition));
-            } else if CutRecords::partition_of(&path).is_some() {
+            } else if TruncatedRecords::partition_of(&path).is_some() {
                 tracing::warn!(
                     "{} has committed records that were cut from their log; ottla check says how to restore them",
                     path.display()
@@ -186,18 +186,18 @@ impl LogDirs {
         let log = Log::load(options, checkpoints.log_start_offsets.contains_key(topic_partition))?;
         log.update_high_watermark(checkpoints.high_watermarks.get(topic_partition).copied().unwrap_or(0));
         log.cleaning().set_cleaned_to(checkpoints.cleaned_to.get(topic_partition).map(|offset| log.log_end_offset().min(*offset)));
-        self.add_loaded(topic_partition, Hosted { dir: index, log: Arc::new(log) });
+        self.add_loaded(topic_partition, HostedLog { dir: index, log: Arc::new(log) });
         Ok(())
     }
 
     /// Logs a progress message from time to time, unless progress is shown in another way.
-    fn say_how_far(&self, dir: &Dir, loaded: usize, count: usize, said_ms: &Mutex<u64>, progress: &LoadProgress) {
+    fn log_progress(&self, dir: &Dir, loaded: usize, count: usize, said_ms: &Mutex<u64>, progress: &LoadProgress) {
         if progress.is_shown.load(Ordering::Relaxed) {
             return;
         }
         let now_ms = self.options.clock.monotonic_ms();
         let mut said_ms = said_ms.lock();
-        if now_ms.saturating_sub(*said_ms) >= SAY_EVERY_MS {
+        if now_ms.saturating_sub(*said_ms) >= PROGRESS_INTERVAL_MS {
             *said_ms = now_ms;
             let what = if dir.had_clean_shutdown { "loaded" } else { "recovered" };
             tracing::info!("{what} {loaded} of {count} logs from {}", dir.path.display());

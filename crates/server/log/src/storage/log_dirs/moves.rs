@@ -25,7 +25,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 
-use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, Hosted, LogDirs, LogDirsError, LogsByPartition, STRAY_DIR_SUFFIX, set_aside_name};
+use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, LogsByPartition, STRAY_DIR_SUFFIX, unique_dir_name};
 use crate::storage::checkpoint::{HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT};
 use crate::storage::errors::{AppendError, ReadError, StorageError};
 use crate::storage::fs;
@@ -66,14 +66,14 @@ pub struct FutureReplica {
 }
 
 #[derive(Default)]
-pub(super) struct Moves {
+pub(super) struct MoveState {
     /// Held while a move begins, copies, ends or is cancelled. Locked before the maps of logs.
     turn: Mutex<()>,
     /// The partitions whose new directory the controller may know already.
     announced: Mutex<BTreeSet<TopicPartition>>,
 }
 
-impl Moves {
+impl MoveState {
     pub(super) fn turn(&self) -> MutexGuard<'_, ()> {
         self.turn.lock()
     }
@@ -118,7 +118,7 @@ impl LogDirs {
     pub fn begin_move(&self, topic_partition: &TopicPartition, path: &Path) -> Result<bool, MoveError> {
         const LONGEST_UNIQUE: usize = 1 + 32;
         // A limit, because these replicas may never be assigned here.
-        const MOST_PREFERRED: usize = 100_000;
+        const MAX_PREFERRED: usize = 100_000;
         let name_len = topic_partition.to_string().len() + LONGEST_UNIQUE + FUTURE_DIR_SUFFIX.len();
         if name_len > 255 {
             return Err(MoveError::NameTooLong);
@@ -138,7 +138,7 @@ impl LogDirs {
             let logs = self.hosted();
             let Some(current) = logs.get(topic_partition) else {
                 let mut preferred = self.preferred();
-                if preferred.len() < MOST_PREFERRED {
+                if preferred.len() < MAX_PREFERRED {
                     preferred.insert(topic_partition.clone(), wanted);
                 }
                 return Err(MoveError::NoReplica);
@@ -163,27 +163,27 @@ impl LogDirs {
         }
         let dir = &self.dirs[wanted];
         let _name = dir.reserve_name(topic_partition)?;
-        let future_path = dir.path.join(set_aside_name(topic_partition, FUTURE_DIR_SUFFIX));
+        let future_path = dir.path.join(unique_dir_name(topic_partition, FUTURE_DIR_SUFFIX));
         let options = self.log_options(dir, future_path, topic_partition, current.log.config());
         let log = Arc::new(Log::open(LogOptions { topic_id: current.log.topic_id(), had_clean_shutdown: true, ..options })?);
-        self.adopt_future(topic_partition, Hosted { dir: wanted, log });
+        self.adopt_future(topic_partition, HostedLog { dir: wanted, log });
         Ok(true)
     }
 
     /// Registers `future` and pauses compaction of its source log.
-    pub(super) fn adopt_future(&self, topic_partition: &TopicPartition, future: Hosted) {
+    pub(super) fn adopt_future(&self, topic_partition: &TopicPartition, future: HostedLog) {
         if let Some(current) = self.log(topic_partition) {
             current.cleaning().pause();
         }
         self.futures().insert(topic_partition.clone(), future);
     }
 
-    pub(super) fn future(&self, topic_partition: &TopicPartition) -> Option<Hosted> {
+    pub(super) fn future(&self, topic_partition: &TopicPartition) -> Option<HostedLog> {
         self.futures().get(topic_partition).cloned()
     }
 
     /// Forgets a move and returns its copy, which stays on the disk.
-    fn end_move(&self, topic_partition: &TopicPartition) -> Option<Hosted> {
+    fn end_move(&self, topic_partition: &TopicPartition) -> Option<HostedLog> {
         let future = self.futures().remove(topic_partition)?;
         self.moves.announced().remove(topic_partition);
         if let Some(current) = self.log(topic_partition) {
@@ -200,10 +200,10 @@ impl LogDirs {
     }
 
     /// Ends a move whose copy does not belong to the current log, and keeps the copy as a stray.
-    fn set_future_aside(&self, topic_partition: &TopicPartition) -> Result<(), StorageError> {
+    fn mark_future_stray(&self, topic_partition: &TopicPartition) -> Result<(), StorageError> {
         let Some(future) = self.end_move(topic_partition) else { return Ok(()) };
         let dir = &self.dirs[future.dir];
-        let path = dir.path.join(set_aside_name(topic_partition, STRAY_DIR_SUFFIX));
+        let path = dir.path.join(unique_dir_name(topic_partition, STRAY_DIR_SUFFIX));
         tracing::warn!(%topic_partition, path = %path.display(), "the replica that was being moved is gone; setting its copy aside");
         dir.health.check().and_then(|()| future.log.set_aside(&path))
     }
@@ -215,7 +215,7 @@ impl LogDirs {
         for FutureReplica { topic_partition, log, .. } in self.future_replicas() {
             if self.directory_of(&topic_partition).is_none() && !log.topic_id().is_some_and(|id| is_assigned(&topic_partition, id)) {
                 // A failure has taken the directory offline.
-                let _ = self.set_future_aside(&topic_partition);
+                let _ = self.mark_future_stray(&topic_partition);
             }
         }
     }
@@ -234,14 +234,14 @@ impl LogDirs {
         let Some(_turn) = abandoned().map(|_| self.moves.turn()) else { return Ok(()) };
         let Some(future) = abandoned() else { return Ok(()) };
         if directory != Some(self.dirs[future.dir].id) || future.log.topic_id() != Some(topic_id) {
-            return self.set_future_aside(topic_partition);
+            return self.mark_future_stray(topic_partition);
         }
         tracing::warn!(%topic_partition, "the replica that was being moved is gone; its copy replaces it");
         self.install(topic_partition, &future, None).map(drop)
     }
 
     /// Returns the current log and its copy, if the move can continue. Ends a move that never can.
-    fn moving(&self, topic_partition: &TopicPartition) -> Result<Option<(Hosted, Hosted)>, StorageError> {
+    fn moving(&self, topic_partition: &TopicPartition) -> Result<Option<(HostedLog, HostedLog)>, StorageError> {
         let Some(future) = self.future(topic_partition) else { return Ok(None) };
         let Some(current) = self.hosted().get(topic_partition).filter(|hosted| self.is_online(hosted)).cloned() else { return Ok(None) };
         if current.log.is_frozen() {
@@ -253,15 +253,15 @@ impl LogDirs {
             return Ok(None);
         }
         if future.dir == current.dir || future.log.topic_id() != current.log.topic_id() {
-            return self.set_future_aside(topic_partition).map(|()| None);
+            return self.mark_future_stray(topic_partition).map(|()| None);
         }
         Ok(Some((current, future)))
     }
 
     /// Renames a log's directory for deletion.
-    pub(super) fn discard(&self, topic_partition: &TopicPartition, hosted: &Hosted) -> Result<(), StorageError> {
+    pub(super) fn discard(&self, topic_partition: &TopicPartition, hosted: &HostedLog) -> Result<(), StorageError> {
         let dir = &self.dirs[hosted.dir];
-        let path = dir.path.join(set_aside_name(topic_partition, DELETE_DIR_SUFFIX));
+        let path = dir.path.join(unique_dir_name(topic_partition, DELETE_DIR_SUFFIX));
         hosted.log.set_aside(&path)?;
         dir.gone().insert(topic_partition.clone());
         let due_ms = self.due_ms(hosted.log.config().file_delete_delay_ms);
@@ -273,11 +273,11 @@ impl LogDirs {
     /// bytes copied, 0 if nothing is left.
     pub fn copy_to_future(&self, topic_partition: &TopicPartition, max_bytes: usize) -> Result<usize, MoveError> {
         let _turn = self.moves.turn();
-        let Some((Hosted { log: current, .. }, Hosted { log: future, .. })) = self.moving(topic_partition)? else { return Ok(0) };
+        let Some((HostedLog { log: current, .. }, HostedLog { log: future, .. })) = self.moving(topic_partition)? else { return Ok(0) };
         let truncations = current.truncations();
         future.set_tier_config(current.tier_config())?;
         let (start, local_start, end) = (current.log_start_offset(), current.local_log_start_offset(), current.log_end_offset());
-        cut_diverged(&current, &future)?;
+        truncate_diverged(&current, &future)?;
         if future.log_end_offset() > end {
             future.truncate_to(end)?;
         }
@@ -334,7 +334,7 @@ impl LogDirs {
     pub fn promote_future(&self, topic_partition: &TopicPartition) -> Result<Option<Arc<Log>>, MoveError> {
         let _turn = self.moves.turn();
         let Some((current, future)) = self.moving(topic_partition)? else { return Ok(None) };
-        cut_diverged(&current.log, &future.log)?;
+        truncate_diverged(&current.log, &future.log)?;
         if future.log.log_end_offset() != current.log.log_end_offset() {
             return Ok(None);
         }
@@ -349,7 +349,7 @@ impl LogDirs {
     }
 
     /// Gives a copy the partition's name, and makes it the partition's log in place of `current`.
-    fn install(&self, topic_partition: &TopicPartition, future: &Hosted, current: Option<&Log>) -> Result<Arc<Log>, StorageError> {
+    fn install(&self, topic_partition: &TopicPartition, future: &HostedLog, current: Option<&Log>) -> Result<Arc<Log>, StorageError> {
         let source: &Log = current.unwrap_or(&future.log);
         let log = self.install_copy(topic_partition, future, source.earliest_start(), source, current, |copy| Ok(copy.to_owned()))?;
         self.futures().remove(topic_partition);
@@ -363,7 +363,7 @@ impl LogDirs {
     pub(super) fn install_copy(
         &self,
         topic_partition: &TopicPartition,
-        future: &Hosted,
+        future: &HostedLog,
         log_start_offset: i64,
         source: &Log,
         current: Option<&Log>,
@@ -395,7 +395,7 @@ impl LogDirs {
         // After a failure the current log stays in use, so the copy must not compete with it.
         let log = Arc::new(dir.health.note(opened).inspect_err(|_| drop(fs::rename(&path, &from)))?);
         log.cleaning().set_cleaned_to(source.cleaning().cleaned_to());
-        self.hosted_mut().insert(topic_partition.clone(), Hosted { dir: future.dir, log: log.clone() });
+        self.hosted_mut().insert(topic_partition.clone(), HostedLog { dir: future.dir, log: log.clone() });
         log.wake_tier();
         // Listed so that the next checkpoints of this directory, which name the partition, are
         // written soon.
@@ -406,7 +406,7 @@ impl LogDirs {
 
 /// Truncates the future log where its leader epochs diverge from the current log, which a follower
 /// may truncate and rewrite during a move.
-fn cut_diverged(current: &Log, future: &Log) -> Result<(), StorageError> {
+fn truncate_diverged(current: &Log, future: &Log) -> Result<(), StorageError> {
     while let Some(epoch) = future.latest_epoch() {
         let latest = current.latest_epoch().map(|latest| (latest, current.log_end_offset()));
         let Some((common, end)) = current.end_offset_for_epoch(epoch).or(latest) else { return Ok(()) };

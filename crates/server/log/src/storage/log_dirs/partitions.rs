@@ -19,28 +19,28 @@ use std::time::Duration;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
-use super::{DELETE_DIR_SUFFIX, Hosted, LogDirs, LogDirsError, MANY_FILES, STRAY_DIR_SUFFIX};
+use super::{DELETE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, MANY_FILES, STRAY_DIR_SUFFIX};
 use crate::storage::config::LogConfig;
-use crate::storage::dir_names::set_aside_name;
+use crate::storage::dir_names::unique_dir_name;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
 
 /// A per-partition creation lock. It expires if its directory fails, as the holder may hang.
-struct Claim<'a> {
+struct CreationGuard<'a> {
     dirs: &'a LogDirs,
     topic_partition: &'a TopicPartition,
     dir: Cell<Option<usize>>,
 }
 
-impl<'a> Claim<'a> {
-    fn new(dirs: &'a LogDirs, topic_partition: &'a TopicPartition) -> Claim<'a> {
+impl<'a> CreationGuard<'a> {
+    fn new(dirs: &'a LogDirs, topic_partition: &'a TopicPartition) -> CreationGuard<'a> {
         let has_lapsed = |dir: &Option<usize>| dir.is_some_and(|index| !dirs.dirs[index].health.is_online());
         loop {
             let mut claims = dirs.claims();
             if claims.get(topic_partition).is_none_or(has_lapsed) {
                 claims.insert(topic_partition.clone(), None);
-                return Claim { dirs, topic_partition, dir: Cell::new(None) };
+                return CreationGuard { dirs, topic_partition, dir: Cell::new(None) };
             }
             drop(claims);
             std::thread::sleep(Duration::from_millis(10));
@@ -53,7 +53,7 @@ impl<'a> Claim<'a> {
     }
 }
 
-impl Drop for Claim<'_> {
+impl Drop for CreationGuard<'_> {
     fn drop(&mut self) {
         let mut claims = self.dirs.claims();
         if claims.get(self.topic_partition) == Some(&self.dir.get()) {
@@ -78,7 +78,7 @@ impl LogDirs {
         config: Arc<LogConfig>,
     ) -> Result<Arc<Log>, LogDirsError> {
         // `logs` is not held while a disk is used, because one that hangs would stop all readers.
-        let claim = Claim::new(self, topic_partition);
+        let claim = CreationGuard::new(self, topic_partition);
         self.recover_future(topic_partition, topic_id, directory)?;
         let known = self.hosted().get(topic_partition).cloned();
         if let Some(hosted) = known {
@@ -105,7 +105,7 @@ impl LogDirs {
             let logs = self.hosted();
             let futures = self.futures();
             // If all directories are cordoned, the controller did not know it yet.
-            online().min_by_key(|&index| (self.dirs[index].drawbacks(), logs.count_in(index) + futures.count_in(index)))
+            online().min_by_key(|&index| (self.dirs[index].placement_penalty(), logs.count_in(index) + futures.count_in(index)))
         };
         let index = preferred.or_else(wanted).or_else(emptiest).ok_or(LogDirsError::AllOffline)?;
         let dir = &self.dirs[index];
@@ -123,7 +123,7 @@ impl LogDirs {
             let mut logs = self.hosted_mut();
             // If the disk has hung meanwhile, the partition may have a log in another directory.
             dir.health.check()?;
-            logs.insert(topic_partition.clone(), Hosted { dir: index, log: log.clone() });
+            logs.insert(topic_partition.clone(), HostedLog { dir: index, log: log.clone() });
         }
         self.new_logs.lock().push(log.clone());
         Ok(log)
@@ -167,7 +167,7 @@ impl LogDirs {
         self.set_aside(topic_partition, STRAY_DIR_SUFFIX).map(|_| ())
     }
 
-    fn set_aside(&self, topic_partition: &TopicPartition, suffix: &str) -> Result<Option<(Hosted, PathBuf)>, LogDirsError> {
+    fn set_aside(&self, topic_partition: &TopicPartition, suffix: &str) -> Result<Option<(HostedLog, PathBuf)>, LogDirsError> {
         if let Err(error) = self.cancel_move(topic_partition) {
             tracing::warn!(%topic_partition, %error, "could not remove a future replica");
         }
@@ -177,12 +177,12 @@ impl LogDirs {
     }
 
     /// Closes a log that is no longer listed and renames its directory. Returns the new path.
-    pub(super) fn rename_aside(&self, hosted: &Hosted, suffix: &str) -> Result<PathBuf, StorageError> {
+    pub(super) fn rename_aside(&self, hosted: &HostedLog, suffix: &str) -> Result<PathBuf, StorageError> {
         let (dir, topic_partition) = (&self.dirs[hosted.dir], hosted.log.topic_partition());
         dir.health.check()?;
         dir.gone().insert(topic_partition.clone());
         let _paused = hosted.log.cleaning().abort_and_pause();
-        let path = dir.path.join(set_aside_name(topic_partition, suffix));
+        let path = dir.path.join(unique_dir_name(topic_partition, suffix));
         let from = hosted.log.dir();
         hosted.log.mark_closed(path.clone());
         dir.health.note(fs::rename_unsynced(&from, &path))?;

@@ -21,25 +21,25 @@ use std::sync::Arc;
 
 use ottla_wire::protocol::batch::BatchHeader;
 
-use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, Hosted, LogDirs, set_aside_name};
-use crate::storage::damage::{self, Spoils};
+use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, HostedLog, LogDirs, unique_dir_name};
+use crate::storage::damage::{self, TaintedState};
 use crate::storage::errors::ReadError;
 use crate::storage::fs;
-use crate::storage::log::repair::{RepairError, Source, sound_batches};
+use crate::storage::log::repair::{RepairError, Source, intact_batches};
 use crate::storage::log::{Log, LogOptions};
 
 const STEP_BYTES: usize = 1 << 20;
 /// The maximum number of copy steps between syncing the copy and blocking appends.
 const CATCH_UP_STEPS: usize = 64;
 /// The minimum free space during a backfill, whose size is not known in advance.
-const SPARED_BYTES: u64 = 256 << 20;
+const MIN_FREE_BYTES: u64 = 256 << 20;
 
 /// A rebuild of a log in progress. Dropping it early deletes the copy.
 pub struct Rebuild<'a> {
     dirs: &'a LogDirs,
     sources: &'a [&'a dyn Source],
-    current: Hosted,
-    copy: Hosted,
+    current: HostedLog,
+    copy: HostedLog,
     truncations: u64,
     /// The offsets before the log that the copy gets too.
     backfill: Option<Range<i64>>,
@@ -71,7 +71,7 @@ impl LogDirs {
         }
         // Fail early if no replica has the corrupt range.
         for damage in damage.iter().filter(|damage| !damage.offsets.is_empty()) {
-            sound_batches(log, sources, damage.offsets.start.max(start), |_| true)?;
+            intact_batches(log, sources, damage.offsets.start.max(start), |_| true)?;
         }
         let dir = &self.dirs[current.dir].path;
         // The copy must not take the last space from the other logs.
@@ -80,10 +80,10 @@ impl LogDirs {
             return Err(failed(format_args!("a new copy needs {needed} bytes in {}, which has {available}", dir.display())));
         }
         // It does not get the directory's checkpoints, whose entries for the partition are the log's.
-        let path = dir.join(set_aside_name(topic_partition, DELETE_DIR_SUFFIX));
+        let path = dir.join(unique_dir_name(topic_partition, DELETE_DIR_SUFFIX));
         let options = LogOptions::new(&path, topic_partition.clone(), log.config(), self.options.clock.clone());
         let copy = Log::open(LogOptions { topic_id: log.topic_id(), log_start_offset: start, had_clean_shutdown: true, ..options });
-        let copy = Hosted { dir: current.dir, log: Arc::new(copy.inspect_err(|_| drop(fs::remove_dir_all(&path)))?) };
+        let copy = HostedLog { dir: current.dir, log: Arc::new(copy.inspect_err(|_| drop(fs::remove_dir_all(&path)))?) };
         Ok(Rebuild { dirs: self, sources, current, copy, truncations, own_from: Cell::new(own_from), backfill: None, mixes: false })
     }
 
@@ -108,7 +108,7 @@ impl Rebuild<'_> {
             {
                 return Err(failed("the log has changed meanwhile"));
             }
-            if fs::space(&copy.dir())?.1 < SPARED_BYTES {
+            if fs::space(&copy.dir())?.1 < MIN_FREE_BYTES {
                 return Err(failed("the disk has too little space for a new copy of the log"));
             }
         } else if copy.log_end_offset() < current.local_log_start_offset() {
@@ -155,7 +155,7 @@ impl Rebuild<'_> {
             Ok(batches) => copy.append_as_follower(&batches).map(|_| !batches.is_empty()).map_err(failed),
             Err(ReadError::Storage(error)) if error.is_damage() => {
                 let damage = current.damage().into_iter().find(|damage| damage.offsets.end > offset).ok_or(error)?;
-                if self.fetch(damage.offsets.end, |_| true)? { Ok(true) } else { Err(lacks(offset)) }
+                if self.fetch(damage.offsets.end, |_| true)? { Ok(true) } else { Err(missing_offset_error(offset)) }
             }
             Err(error) => Err(failed(error)),
         }
@@ -164,10 +164,10 @@ impl Rebuild<'_> {
     /// Appends the sources' next batches that begin below `end` and `fit`. Returns whether there were any.
     fn fetch(&self, end: i64, fit: impl Fn(&BatchHeader) -> bool) -> Result<bool, RepairError> {
         let copy = &self.copy.log;
-        let batches = sound_batches(&self.current.log, self.sources, copy.log_end_offset(), |it| it.base_offset < end && fit(it))?;
+        let batches = intact_batches(&self.current.log, self.sources, copy.log_end_offset(), |it| it.base_offset < end && fit(it))?;
         for (header, bytes) in &batches {
             if self.own_from.get().is_none() && header.base_offset > copy.log_end_offset() {
-                return Err(lacks(copy.log_end_offset()));
+                return Err(missing_offset_error(copy.log_end_offset()));
             }
             copy.append_as_follower(bytes).map_err(failed)?;
         }
@@ -208,23 +208,23 @@ impl Rebuild<'_> {
         let _paused = current.cleaning().abort_and_pause();
         let damage = current.damage();
         let is_repair = self.backfill.is_none() || !damage.is_empty();
-        let aside = is_repair.then(|| damage::create_aside_dir(&current.dir(), topic_partition)).transpose()?;
+        let aside = is_repair.then(|| damage::create_quarantine_dir(&current.dir(), topic_partition)).transpose()?;
         if let (Some(aside), None) = (&aside, self.own_from.get()) {
-            damage.iter().try_for_each(|damage| damage::set_aside(&damage.path, damage.bytes.clone(), aside))?;
+            damage.iter().try_for_each(|damage| damage::quarantine(&damage.path, damage.bytes.clone(), aside))?;
         }
         let (dir, has_made_room) = (&dirs.dirs[self.current.dir], Cell::new(false));
         let make_room = |copy: &Path| {
-            let future = dir.path.join(set_aside_name(topic_partition, FUTURE_DIR_SUFFIX));
+            let future = dir.path.join(unique_dir_name(topic_partition, FUTURE_DIR_SUFFIX));
             has_made_room.set(true);
             fs::rename(copy, &future)?;
             match self.own_from.get().and(aside.as_ref()) {
                 // The copy lacks the old log's intact batches too, so quarantine the whole log.
-                Some(aside) => current.set_aside(&damage::unused(&aside.join("log")))?,
+                Some(aside) => current.set_aside(&damage::unique_path(&aside.join("log")))?,
                 None => dirs.discard(topic_partition, &self.current)?,
             }
             Ok(future)
         };
-        let knows_producers = damage.iter().all(|damage| damage.spoils == Spoils::Nothing);
+        let knows_producers = damage.iter().all(|damage| damage.taints == TaintedState::Nothing);
         let start = match &self.backfill {
             // A tiered log has a start among the copied records, which may have moved meanwhile.
             Some(backfill) if current.is_tiered() => backfill.start.max(current.log_start_offset()),
@@ -249,7 +249,7 @@ impl Rebuild<'_> {
     }
 }
 
-fn lacks(offset: i64) -> RepairError {
+fn missing_offset_error(offset: i64) -> RepairError {
     RepairError::NoSource(format!("the other replicas lack offset {offset}"))
 }
 

@@ -7,17 +7,17 @@ use std::sync::MutexGuard;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
-use super::{Hosted, LogDirs, STRAY_DIR_SUFFIX};
+use super::{HostedLog, LogDirs, STRAY_DIR_SUFFIX};
 use crate::storage::fs;
 use crate::storage::log::Log;
 
 impl LogDirs {
-    pub(super) fn duplicates(&self) -> MutexGuard<'_, Vec<Hosted>> {
+    pub(super) fn duplicates(&self) -> MutexGuard<'_, Vec<HostedLog>> {
         self.duplicates.lock()
     }
 
     /// Adds a log that was found on disk. Another directory may have the same partition.
-    pub(super) fn add_loaded(&self, topic_partition: &TopicPartition, loaded: Hosted) {
+    pub(super) fn add_loaded(&self, topic_partition: &TopicPartition, loaded: HostedLog) {
         let mut logs = self.hosted_mut();
         if logs.contains_key(topic_partition) {
             self.duplicates().push(loaded);
@@ -34,18 +34,18 @@ impl LogDirs {
         // A log without an id is given that of the topic with its name.
         let is_expected =
             |log: &Log| expected(log.topic_partition()).is_some_and(|expected| log.topic_id().is_none_or(|id| id == expected));
-        self.settle_duplicates(&is_expected);
-        let strays: Vec<Hosted> = self.hosted().values().filter(|hosted| !is_expected(&hosted.log)).cloned().collect();
+        self.resolve_duplicates(&is_expected);
+        let strays: Vec<HostedLog> = self.hosted().values().filter(|hosted| !is_expected(&hosted.log)).cloned().collect();
         for stray in strays {
             self.hosted_mut().remove(stray.log.topic_partition());
-            self.set_stray_aside(&stray, "the cluster expects no replica of its topic here");
+            self.rename_as_stray(&stray, "the cluster expects no replica of its topic here");
         }
         self.pause_cleaning_of_moves();
     }
 
     /// Keeps the best log of each partition that was found in several directories: after a crash in
     /// a move, or when a disk has come back.
-    pub(super) fn settle_duplicates(&self, is_expected: &dyn Fn(&Log) -> bool) {
+    pub(super) fn resolve_duplicates(&self, is_expected: &dyn Fn(&Log) -> bool) {
         let rank = |log: &Log| {
             let end_offset = log.log_end_offset();
             // A longer log with an older epoch has records that a later leader has replaced.
@@ -63,7 +63,7 @@ impl LogDirs {
                 _ => duplicate,
             };
             drop(logs);
-            self.set_stray_aside(&worse, "another log directory has a newer log of the partition");
+            self.rename_as_stray(&worse, "another log directory has a newer log of the partition");
         }
     }
 
@@ -92,7 +92,7 @@ impl LogDirs {
         }
     }
 
-    fn set_stray_aside(&self, stray: &Hosted, reason: &str) {
+    fn rename_as_stray(&self, stray: &HostedLog, reason: &str) {
         let from = stray.log.dir();
         // If this fails, the directory is offline, and the next start finds the log again.
         if let Ok(to) = self.rename_aside(stray, STRAY_DIR_SUFFIX) {

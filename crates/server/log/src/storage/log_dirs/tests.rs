@@ -78,7 +78,7 @@ fn logs_survive_clean_and_unclean_stops() {
 }
 
 #[test]
-fn checkpoints_that_cannot_be_understood_are_begun_anew() {
+fn malformed_checkpoints_are_reset() {
     for is_clean in [true, false] {
         let node = Node::new(1);
         let dirs = node.start();
@@ -194,7 +194,7 @@ fn a_new_partition_is_a_directory_with_its_topic_id() {
 }
 
 #[test]
-fn a_partition_of_the_same_name_gets_nothing_of_the_old_one() {
+fn a_recreated_partition_inherits_no_state() {
     let node = Node::new(1);
     let dirs = node.start();
     for partition in 0..2 {
@@ -217,7 +217,7 @@ fn a_partition_of_the_same_name_gets_nothing_of_the_old_one() {
 }
 
 #[test]
-fn a_replica_is_created_where_it_was_wanted_before_it_came() {
+fn a_replica_is_created_in_its_preferred_directory() {
     let node = Node::new(2);
     let dirs = node.start();
     let (first, second) = (Uuid::from_u128(1000), Uuid::from_u128(1001));
@@ -251,7 +251,7 @@ fn a_cordoned_directory_takes_no_new_replicas_unless_all_are_cordoned() {
 }
 
 #[test]
-fn a_deleted_partition_can_be_created_anew_at_once() {
+fn a_deleted_partition_can_be_recreated_immediately() {
     let node = Node::new(1);
     let dirs = node.start();
     produce(&node.create(&dirs, 0), &plain_batch(START_MS, &["old"]));
@@ -316,7 +316,7 @@ fn an_io_error_takes_one_directory_offline() {
 }
 
 #[test]
-fn directories_of_others_are_refused() {
+fn foreign_directories_are_rejected() {
     let node = Node::new(1);
     let other_node = LogDirs::open(LogDirsOptions { node_id: 2, ..node.options() });
     assert!(matches!(other_node, Err(OpenError::Inconsistent(_))));
@@ -381,7 +381,7 @@ fn a_move_leaves_out_what_was_truncated_meanwhile() {
 }
 
 #[test]
-fn a_move_goes_on_after_a_restart_and_ends_where_the_replica_is() {
+fn a_move_resumes_after_a_restart_and_can_be_cancelled() {
     let node = Node::new(2);
     let dirs = node.start();
     let log = node.create(&dirs, 0);
@@ -424,8 +424,8 @@ fn of_two_logs_of_a_partition_the_longer_is_kept() {
 }
 
 #[test]
-fn names_set_aside_fit_a_file_name() {
-    let name = set_aside_name(&TopicPartition::new("x".repeat(249), 7), DELETE_DIR_SUFFIX);
+fn suffixed_directory_names_fit_the_length_limit() {
+    let name = unique_dir_name(&TopicPartition::new("x".repeat(249), 7), DELETE_DIR_SUFFIX);
     assert_eq!(name.len(), 255);
     assert!(name.ends_with(DELETE_DIR_SUFFIX) && name.contains("-7."));
 }

@@ -49,14 +49,14 @@ impl LogDirs {
         let known = self.hosted().get(topic_partition).map(|hosted| &self.dirs[hosted.dir]);
         match known.or_else(|| online().find(|dir| Some(dir.id) == directory)) {
             Some(dir) => dir.health.is_stalled(),
-            None => online().min_by_key(|dir| dir.drawbacks()).is_some_and(|dir| dir.health.is_stalled()),
+            None => online().min_by_key(|dir| dir.placement_penalty()).is_some_and(|dir| dir.health.is_stalled()),
         }
     }
 }
 
 impl Dir {
     /// Returns a sort key for replica placement, in which lower is better.
-    pub(super) fn drawbacks(&self) -> (bool, bool) {
+    pub(super) fn placement_penalty(&self) -> (bool, bool) {
         (self.cordoned.load(Ordering::Relaxed), self.health.is_stalled())
     }
 }

@@ -87,7 +87,7 @@ impl Model {
             self.random.below(content.len() as u64) as usize
         };
         let bit = self.random.below(8) as u32;
-        self.story.push(format!("bit {bit} of byte {byte} of {}, {} bytes", path.display(), content.len()));
+        self.event_log.push(format!("bit {bit} of byte {byte} of {}, {} bytes", path.display(), content.len()));
         faults::flip_bit(&path, byte, bit);
         Some(Flip { path, byte })
     }
@@ -184,7 +184,7 @@ impl Model {
         let end = self.expected.log_end_offset;
         self.expected.synced_end = end;
         let recovery_point = if is_clean { end } else { self.random.below(end as u64 + 1) as i64 };
-        self.story.push(format!("clean: {is_clean}, from {recovery_point}"));
+        self.event_log.push(format!("clean: {is_clean}, from {recovery_point}"));
         let log = self.open(recovery_point, is_clean).expect("opened");
         self.high_watermark = self.high_watermark.clamp(log.log_start_offset(), end);
         log.update_high_watermark(self.high_watermark);
@@ -293,7 +293,7 @@ fn histories_of_a_flipped_checkpoint() {
         let size = fs::size(&path).expect("read").expect("there") as usize;
         let (byte, bit) = (model.random.below(size as u64) as usize, model.random.below(8) as u32);
         faults::flip_bit(&path, byte, bit);
-        model.story.push(format!("bit {bit} of byte {byte} of {}", path.display()));
+        model.event_log.push(format!("bit {bit} of byte {byte} of {}", path.display()));
         let found = check_dir(&dir);
         // A number that became another plausible one is accepted.
         let is_possible =

@@ -96,7 +96,7 @@ fn gaps_that_another_program_left_between_segments_stay() {
 
 /// An operator removes a damaged segment with its indexes, and the recovery point is lost as well.
 #[test]
-fn a_segment_that_was_removed_after_its_sync_takes_no_others_with_it() {
+fn removing_a_synced_segment_keeps_later_segments() {
     let fixture = small();
     let log = fixture.open();
     copy(&log, &[0, 1, 2, 3, 4, 5, 6]);
@@ -110,7 +110,7 @@ fn a_segment_that_was_removed_after_its_sync_takes_no_others_with_it() {
 
 /// The first append after a clean start often rolls.
 #[test]
-fn damage_to_a_segment_that_was_synced_before_its_roll_takes_no_others_with_it() {
+fn corruption_in_a_segment_synced_before_its_roll_keeps_later_segments() {
     let fixture = small();
     let log = fixture.open();
     copy(&log, &[0, 1]);

@@ -6,7 +6,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, ControlRecordType, Record};
 
-use super::written::{FoundRecord, Transactions, What};
+use super::written::{FoundRecord, Transactions, RecordKind};
 use super::{Expected, Model};
 use crate::storage::check::{Checker, Finding};
 use crate::storage::checkpoint::LEADER_EPOCH_CHECKPOINT;
@@ -19,14 +19,14 @@ use crate::storage::partition_metadata::PARTITION_METADATA;
 
 /// The content of the log from its start on.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct LogContent {
     pub(super) batches: Vec<BatchHeader>,
     pub(super) records: Vec<FoundRecord>,
 }
 
-impl Found {
-    fn read(log: &Log, max_bytes: usize) -> Found {
-        let (mut found, start, end) = (Found::default(), log.log_start_offset(), log.log_end_offset());
+impl LogContent {
+    fn read(log: &Log, max_bytes: usize) -> LogContent {
+        let (mut found, start, end) = (LogContent::default(), log.log_start_offset(), log.log_end_offset());
         let mut offset = start;
         while offset < end {
             let bytes = bytes_of(&log.read(offset, max_bytes, true, FetchIsolation::LogEnd).expect("read").records);
@@ -53,8 +53,8 @@ pub(super) fn records(batch: &BatchView<'_>) -> impl Iterator<Item = FoundRecord
     let header = *batch.header();
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
     let what = move |record: &Record| match &record.key {
-        Some(key) if header.is_control() => What::Marker { commit: ControlRecordType::parse(key) == Some(ControlRecordType::Commit) },
-        key => What::Data { key: key.as_deref().map(text).expect("a key"), value: record.value.as_deref().map(text) },
+        Some(key) if header.is_control() => RecordKind::Marker { commit: ControlRecordType::parse(key) == Some(ControlRecordType::Commit) },
+        key => RecordKind::Data { key: key.as_deref().map(text).expect("a key"), value: record.value.as_deref().map(text) },
     };
     let records: Vec<Record> = batch.records().map(|record| record.expect("readable")).collect();
     records.into_iter().map(move |record| FoundRecord {
@@ -68,14 +68,14 @@ pub(super) fn records(batch: &BatchView<'_>) -> impl Iterator<Item = FoundRecord
 
 impl Model {
     /// Checks the log against all invariants. Returns its content.
-    pub(super) fn check(&mut self, log: &Log, expected: Expected) -> Found {
+    pub(super) fn check(&mut self, log: &Log, expected: Expected) -> LogContent {
         offsets_are_between_what_was_synced_and_what_was_written(&expected, log);
-        let found = Found::read(log, if self.random.one_in(4) { 700 } else { 4000 });
+        let found = LogContent::read(log, if self.random.one_in(4) { 700 } else { 4000 });
         nothing_never_written_appears(self, &found);
         nothing_synced_is_lost(self, &expected, &found);
         if self.is_compacted() {
             offsets_grow(&found);
-            what_is_gone_stays_gone(self, log, &found);
+            removed_records_stay_removed(self, log, &found);
         } else {
             offsets_are_dense(log, &found);
         }
@@ -86,7 +86,7 @@ impl Model {
         segments_are_whole_and_in_order(log);
         epochs_agree_with_the_log(self, log, &found);
         producers_are_remembered(self, log, &found);
-        the_last_stable_offset_is_before_what_is_undecided(self, log, &transactions);
+        last_stable_offset_precedes_open_transactions(self, log, &transactions);
         let read_committed = committed(log, 1 + self.random.below(2000) as usize);
         only_what_was_committed_is_read_committed(self, log, &found, &transactions, &read_committed);
         if self.is_compacted() {
@@ -110,28 +110,28 @@ fn offsets_are_between_what_was_synced_and_what_was_written(expected: &Expected,
     assert!((start..=end).contains(&log.high_watermark()) && log.recovery_point() <= end);
 }
 
-fn nothing_never_written_appears(model: &Model, found: &Found) {
+fn nothing_never_written_appears(model: &Model, found: &LogContent) {
     for record in &found.records {
         assert!(model.written.was_ever(record), "{record:?} was never written");
     }
 }
 
-fn nothing_synced_is_lost(model: &Model, expected: &Expected, found: &Found) {
+fn nothing_synced_is_lost(model: &Model, expected: &Expected, found: &LogContent) {
     for record in found.records.iter().filter(|record| record.offset < expected.synced_end) {
         let last = model.written.last(record.offset).expect("written");
         assert!(record.is(last), "offset {}: {last:?} was synced, {record:?} is there", record.offset);
     }
 }
 
-fn offsets_are_dense(log: &Log, found: &Found) {
+fn offsets_are_dense(log: &Log, found: &LogContent) {
     assert!(found.records.iter().map(|record| record.offset).eq(log.log_start_offset()..log.log_end_offset()));
 }
 
-fn offsets_grow(found: &Found) {
+fn offsets_grow(found: &LogContent) {
     assert!(found.records.is_sorted_by(|a, b| a.offset < b.offset));
 }
 
-fn what_is_gone_stays_gone(model: &mut Model, log: &Log, found: &Found) {
+fn removed_records_stay_removed(model: &mut Model, log: &Log, found: &LogContent) {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     let gone: BTreeSet<i64> = model.written.range(start, end).map(|(offset, _)| offset).filter(|offset| !found.has(*offset)).collect_set();
     let back: Vec<&i64> = model.gone.range(start..end).filter(|offset| found.has(**offset)).collect();
@@ -140,7 +140,7 @@ fn what_is_gone_stays_gone(model: &mut Model, log: &Log, found: &Found) {
 }
 
 /// Some random offsets and timestamps are found where a scan finds them.
-fn indexes_agree_with_the_log(model: &mut Model, log: &Log, found: &Found) {
+fn indexes_agree_with_the_log(model: &mut Model, log: &Log, found: &LogContent) {
     for _ in 0..found.records.len().min(3) {
         let record = &found.records[model.random.below(found.records.len() as u64) as usize];
         let read = log.read(record.offset, 1, true, FetchIsolation::LogEnd).expect("read");
@@ -176,7 +176,7 @@ fn segments_are_whole_and_in_order(log: &Log) {
     assert_eq!(log.size_bytes(), all_bytes);
 }
 
-fn epochs_agree_with_the_log(model: &Model, log: &Log, found: &Found) {
+fn epochs_agree_with_the_log(model: &Model, log: &Log, found: &LogContent) {
     for header in found.batches.iter().filter(|header| header.last_offset() >= model.began_at) {
         let offset = header.base_offset.max(log.log_start_offset()).max(model.began_at);
         assert_eq!(log.epoch_of(offset), Some(header.partition_leader_epoch), "offset {offset}");
@@ -189,7 +189,7 @@ fn epochs_agree_with_the_log(model: &Model, log: &Log, found: &Found) {
 }
 
 /// Every producer with a batch in the log continues with the sequence number after its last one.
-fn producers_are_remembered(model: &Model, log: &Log, found: &Found) {
+fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     let active: BTreeMap<i64, i32> = log.active_producers().iter().map(|it| (it.producer_id, it.last_sequence)).collect_map();
     let mut last: BTreeMap<i64, (i64, i32)> = BTreeMap::new();
@@ -215,7 +215,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &Found) {
     }
 }
 
-fn the_last_stable_offset_is_before_what_is_undecided(model: &Model, log: &Log, transactions: &Transactions) {
+fn last_stable_offset_precedes_open_transactions(model: &Model, log: &Log, transactions: &Transactions) {
     let (start, high_watermark) = (log.log_start_offset(), log.high_watermark());
     assert_eq!(high_watermark, model.high_watermark.max(start));
     let (mut lowest, mut highest) = (high_watermark, high_watermark);
@@ -241,10 +241,10 @@ type ReadCommitted = [(i64, String, Option<String>)];
 
 /// Checks offsets that were never below the log start offset. If a crash brings deleted records
 /// back, the end of their transaction may be forgotten.
-fn only_what_was_committed_is_read_committed(model: &Model, log: &Log, found: &Found, transactions: &Transactions, read: &ReadCommitted) {
+fn only_what_was_committed_is_read_committed(model: &Model, log: &Log, found: &LogContent, transactions: &Transactions, read: &ReadCommitted) {
     let (began_at, stable) = (model.began_at, log.last_stable_offset());
     let expected = found.records.iter().filter_map(|record| match &record.what {
-        What::Data { key, value } if record.offset < stable && transactions.is_committed(record.offset) => {
+        RecordKind::Data { key, value } if record.offset < stable && transactions.is_committed(record.offset) => {
             Some((record.offset, key.clone(), value.clone()))
         }
         _ => None,
@@ -259,7 +259,7 @@ fn latest<'a>(model: &'a Model, log: &Log, end: i64, transactions: &Transactions
     counting.filter_map(|(offset, record)| record.key_and_value().map(|(key, value)| (key, (offset, value, record.at_ms)))).collect()
 }
 
-fn the_latest_value_of_each_key_is_there(model: &Model, log: &Log, found: &Found, transactions: &Transactions) {
+fn the_latest_value_of_each_key_is_there(model: &Model, log: &Log, found: &LogContent, transactions: &Transactions) {
     for (key, (offset, value, _)) in latest(model, log, log.log_end_offset(), transactions) {
         assert!(value.is_none() || found.has(offset), "the last value of {key}, at {offset}, is gone");
     }
@@ -277,7 +277,7 @@ fn a_deleted_key_stays_deleted(model: &Model, log: &Log, transactions: &Transact
 }
 
 /// A consumer that reads within `delete.retention.ms` must learn of a deletion.
-fn a_young_tombstone_is_there(model: &Model, log: &Log, found: &Found, transactions: &Transactions) {
+fn a_young_tombstone_is_there(model: &Model, log: &Log, found: &LogContent, transactions: &Transactions) {
     let since_ms = model.now_ms() - model.config.delete_retention_ms;
     for (key, (offset, value, at_ms)) in latest(model, log, log.log_end_offset(), transactions) {
         if value.is_none() && at_ms > since_ms {
@@ -286,7 +286,7 @@ fn a_young_tombstone_is_there(model: &Model, log: &Log, found: &Found, transacti
     }
 }
 
-fn an_open_transaction_is_whole(log: &Log, found: &Found, transactions: &Transactions) {
+fn an_open_transaction_is_whole(log: &Log, found: &LogContent, transactions: &Transactions) {
     for transaction in transactions.all.iter().filter(|transaction| transaction.marker.is_none()) {
         for offset in transaction.offsets.iter().filter(|offset| **offset >= log.log_start_offset()) {
             assert!(found.has(*offset), "{offset} of an open transaction is gone");
@@ -295,7 +295,7 @@ fn an_open_transaction_is_whole(log: &Log, found: &Found, transactions: &Transac
 }
 
 /// Checks a round of retention that began at `start` with a log of `size_bytes`.
-pub(super) fn retention_takes_what_is_old_or_too_much(model: &Model, start: i64, size_bytes: u64) {
+pub(super) fn check_retention(model: &Model, start: i64, size_bytes: u64) {
     let (log, config) = (model.log(), &model.config);
     let (new_start, high_watermark) = (log.log_start_offset(), log.high_watermark());
     assert!((start..=high_watermark.max(start)).contains(&new_start));

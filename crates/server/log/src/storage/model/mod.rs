@@ -6,7 +6,7 @@
 //! power, an index or snapshot is lost, the log gets a torn end, a step fails halfway, or the disk
 //! is full for some steps while the log stays in use ([`stops`]). After each reopening, and
 //! sometimes in between, every invariant is checked ([`invariants`], one function each). [`flips`]
-//! inverts a bit of a closed file, and explains which check covers which bits. [`found`] has a
+//! inverts a bit of a closed file, and explains which check covers which bits. [`regressions`] has a
 //! separate test for each bug that the model found. [`gaps`] is about missing offsets,
 //! [`operations`] interrupts single operations at every point, and [`replica`] plays histories of a
 //! whole node, with its checkpoints and moves.
@@ -21,7 +21,7 @@
 //! producers, recovery point or high watermark; recovery that leaves a torn end, later segments,
 //! old index entries or bad checksums; a clean stop without its snapshot or index; compaction of
 //! tombstones, last values and undecided records; retention beyond its bounds. One mistake is too
-//! rare for that and has its own test in [`found`]: a removed producer snapshot that comes back
+//! rare for that and has its own test in [`regressions`]: a removed producer snapshot that comes back
 //! with a power cut.
 //!
 //! The list knows nothing of files. After a stop that may have lost records, the model looks up the
@@ -50,7 +50,7 @@ use super::log::tests::START_MS;
 use super::log::{AppendOrigin, Log, LogOptions};
 
 mod flips;
-mod found;
+mod regressions;
 mod gaps;
 mod invariants;
 mod operations;
@@ -58,7 +58,7 @@ mod replica;
 mod stops;
 mod written;
 
-use written::{What, Written, WrittenRecord};
+use written::{RecordKind, Written, WrittenRecord};
 
 /// The number of histories of each kind of log in a normal run.
 const HISTORIES: u64 = 1_000;
@@ -108,7 +108,7 @@ struct Model {
     /// The number of steps that found the disk full.
     refused: u64,
     /// The steps so far, printed after a failure.
-    story: Vec<String>,
+    event_log: Vec<String>,
 }
 
 impl Drop for Model {
@@ -116,7 +116,7 @@ impl Drop for Model {
         use std::io::Write as _;
 
         if std::thread::panicking() {
-            let _ = writeln!(std::io::stderr(), "{}\n{:?}", self.story.join("\n"), self.config);
+            let _ = writeln!(std::io::stderr(), "{}\n{:?}", self.event_log.join("\n"), self.config);
         }
     }
 }
@@ -158,7 +158,7 @@ impl Model {
             cutting_at: None,
             came_back_to: 0,
             refused: 0,
-            story: Vec::new(),
+            event_log: Vec::new(),
         };
         model.log = Some(model.open(0, false).expect("opened"));
         model
@@ -212,7 +212,7 @@ impl Model {
         let Expected { synced_end, log_end_offset, log_start_offset, .. } = self.expected;
         self.began_at = self.began_at.max(log_start_offset);
         let (from, hw, epoch) = (before.log_end_offset, self.high_watermark, self.leader_epoch);
-        self.story.push(format!(
+        self.event_log.push(format!(
             "action {action}: start {log_start_offset}, synced {synced_end}, hw {hw}, end {from} -> {log_end_offset}, epoch {epoch}{}",
             done.as_ref().err().map_or(String::new(), |error| format!(": {error}"))
         ));
@@ -266,7 +266,7 @@ impl Model {
             let length = self.random.below(100) as usize;
             let value = (!is_tombstone).then(|| format!("{offset} {} {}", self.random.below(1 << 30), "x".repeat(length)));
             builder.append(timestamp, Some(key.as_bytes()), value.as_deref().map(str::as_bytes), &[]).expect("a small record");
-            let what = What::Data { key, value };
+            let what = RecordKind::Data { key, value };
             let begins_batch = offset == first;
             self.written.add(offset, WrittenRecord { timestamp, at_ms, producer_id, sequence, transactional, begins_batch, what });
             sequence += 1;
@@ -298,7 +298,7 @@ impl Model {
         let (commit, timestamp, offset) = (self.random.one_in(2), self.now_ms(), self.expected.log_end_offset);
         let mut builder = BatchBuilder::new(Compression::None).producer(producer_id, 0, -1).transactional(true).control(true);
         builder.append_control(timestamp, &ControlRecord::end_transaction(commit, 1)).expect("a small record");
-        let (at_ms, what) = (timestamp, What::Marker { commit });
+        let (at_ms, what) = (timestamp, RecordKind::Marker { commit });
         let marker = WrittenRecord { timestamp, at_ms, producer_id, sequence: -1, transactional: true, begins_batch: true, what };
         self.written.add(offset, marker);
         self.expected.log_end_offset += 1;
@@ -371,7 +371,7 @@ impl Model {
         let deleted = self.log().delete_old_segments();
         self.expected.log_start_offset = self.log().log_start_offset();
         deleted?;
-        invariants::retention_takes_what_is_old_or_too_much(self, start, size_bytes);
+        invariants::check_retention(self, start, size_bytes);
         self.checkpoint_start();
         Ok(())
     }
@@ -430,7 +430,7 @@ fn histories_of_a_compacted_log_on_a_failing_disk() {
 
 /// A seed must be enough to reproduce a failure.
 #[test]
-fn a_seed_says_what_happens() {
+fn runs_are_deterministic_per_seed() {
     for seed in 0..20 {
         let end = |seed| {
             let mut model = Model::new(seed, seed % 2 == 0);

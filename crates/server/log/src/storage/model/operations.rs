@@ -122,7 +122,7 @@ fn interrupted_local_retention_moves_neither_end() {
 }
 
 #[test]
-fn interrupted_retention_leaves_a_suffix_and_never_takes_the_end_back() {
+fn interrupted_retention_leaves_a_suffix_and_keeps_the_log_end() {
     let fixture = Fixture::new(LogConfig { retention_bytes: 0, ..LogConfig::default() });
     let check = |log: &Log| assert_eq!(log.log_end_offset(), 3 * i64::from(SEGMENTS));
     // The last segment goes alone, right after the roll that replaces it.
@@ -130,7 +130,7 @@ fn interrupted_retention_leaves_a_suffix_and_never_takes_the_end_back() {
 }
 
 #[test]
-fn interrupted_retention_of_unsynced_segments_takes_no_others_with_it() {
+fn interrupted_retention_of_unsynced_segments_keeps_later_ones() {
     let fixture = Fixture::new(LogConfig::default());
     let delete = |log: &Log| log.delete_records_before(3).is_ok() && log.delete_old_segments().is_ok();
     interrupt(&fixture, false, delete, |log| assert!(log.log_start_offset() <= 3, "{log:?}"));

@@ -62,7 +62,7 @@ struct Replica {
     topic_id: u128,
     leader_epoch: i32,
     expected: Expected,
-    story: Vec<String>,
+    event_log: Vec<String>,
 }
 
 fn topic_partition() -> TopicPartition {
@@ -79,7 +79,7 @@ impl Replica {
         let cleanup_policy = CleanupPolicy { compact: seed.is_multiple_of(2), delete: true };
         let config = Arc::new(LogConfig { segment_bytes: 250, cleanup_policy, file_delete_delay_ms: 0, ..LogConfig::default() });
         let (random, expected) = (Random::new(seed), Expected::default());
-        let mut replica = Replica { random, disks, config, dirs: None, topic_id: 5, leader_epoch: 0, expected, story: Vec::new() };
+        let mut replica = Replica { random, disks, config, dirs: None, topic_id: 5, leader_epoch: 0, expected, event_log: Vec::new() };
         replica.start();
         replica
     }
@@ -106,7 +106,7 @@ impl Replica {
         dirs.load(&|_| self.config.clone());
         for disk in &self.disks {
             let error = dirs.health(&disk.dir()).and_then(|health| health.error());
-            assert!(error.is_none(), "{}\n{error:?}", self.story.join("\n"));
+            assert!(error.is_none(), "{}\n{error:?}", self.event_log.join("\n"));
         }
         // The model is about logs, so it does not let a power cut undo the start itself.
         self.disks.iter().for_each(|disk| fs::sync_dir(&disk.dir()).expect("synced"));
@@ -118,20 +118,20 @@ impl Replica {
             let before = self.expected.clone();
             let (log, action) = (self.log(), self.random.below(24));
             let fails = action < 22 && self.random.one_in(10);
-            self.story.push(format!("action {action}, fails: {fails}, {log:?}"));
+            self.event_log.push(format!("action {action}, fails: {fails}, {log:?}"));
             if fails {
                 faults::fail_with(self.random.below(40), ErrorKind::Other);
             }
             let done = self.act(&log, action);
             faults::clear();
             drop(log);
-            assert!(fails || done.is_ok(), "{done:?}\n{}", self.story.join("\n"));
+            assert!(fails || done.is_ok(), "{done:?}\n{}", self.event_log.join("\n"));
             if fails {
                 self.restart_after_a_failure(before);
             } else if self.random.one_in(8) {
                 self.restart();
             }
-            self.no_checkpoint_vouches_too_far();
+            self.check_checkpoint_bounds();
         }
     }
 
@@ -213,7 +213,7 @@ impl Replica {
 
     fn restart(&mut self) {
         let (dirs, how) = (self.dirs.take().expect("running"), self.random.below(4));
-        self.story.push(format!("stop {how}"));
+        self.event_log.push(format!("stop {how}"));
         let synced_end = self.expected.synced_end;
         if how == 0 {
             dirs.shutdown(1);
@@ -246,17 +246,17 @@ impl Replica {
         let records = records.map(|record| (record.offset, String::from_utf8_lossy(&record.value.expect("a value")).into_owned()));
         let found = Expected { records: records.collect(), start, synced_end: log.recovery_point() };
         let is_allowed = allowed.iter().any(|expected| expected.allows(&found, end, starts));
-        assert!(is_allowed, "{}\nfound {found:?} up to {end}\nallowed {allowed:?}", self.story.join("\n"));
+        assert!(is_allowed, "{}\nfound {found:?} up to {end}\nallowed {allowed:?}", self.event_log.join("\n"));
         // Another leader may write other records in the place of those that were lost.
         self.leader_epoch += 1;
         self.expected = found;
     }
 
-    fn no_checkpoint_vouches_too_far(&self) {
+    fn check_checkpoint_bounds(&self) {
         let log = self.log();
         let points = checkpoint::read_offsets(&log.dir().with_file_name(RECOVERY_POINT_CHECKPOINT)).expect("read");
         let point = points.get(&topic_partition()).copied().unwrap_or(0);
-        assert!(point <= log.recovery_point(), "{}\nthe file says {point}: {log:?}", self.story.join("\n"));
+        assert!(point <= log.recovery_point(), "{}\nthe file says {point}: {log:?}", self.event_log.join("\n"));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-use super::invariants::{self, Found};
+use super::invariants::{self, LogContent};
 use super::{Expected, Model};
 use crate::storage::fs;
 use crate::storage::fs::faults;
@@ -31,7 +31,7 @@ impl Model {
         let (recovery_point, cleaned_to) = self.close_abruptly();
         match self.random.below(4) {
             0 => self.lose_a_file(),
-            1 => self.tear_the_end(),
+            1 => self.append_torn_write(),
             _ => {}
         }
         self.reopen(recovery_point, cleaned_to, false, true);
@@ -76,7 +76,7 @@ impl Model {
             assert_eq!(log.log_end_offset(), end, "a step that hit a full disk changed the log");
             self.expected.synced_end = log.recovery_point();
             let found = self.check(&log, self.expected);
-            self.go_on_from(log, &found);
+            self.resume_from(log, &found);
         }
         faults::clear();
         if self.random.one_in(3) {
@@ -134,7 +134,7 @@ impl Model {
     }
 
     /// Appends a write that was cut short.
-    fn tear_the_end(&mut self) {
+    fn append_torn_write(&mut self) {
         let paths = fs::list(&self.dir()).expect("listed");
         let Some(active) = paths.iter().rfind(|path| path.extension().is_some_and(|it| it == "log")) else { return };
         let mut content = fs::read(active).expect("read");
@@ -163,7 +163,7 @@ impl Model {
         }
         self.expected.log_end_offset = self.expected.log_end_offset.max(std::mem::take(&mut self.came_back_to));
         let what = if had_clean_shutdown { "clean stop" } else { "stop" };
-        self.story.push(format!("{what}, all there: {everything_is_there}, from {recovery_point}, {:?}", self.expected));
+        self.event_log.push(format!("{what}, all there: {everything_is_there}, from {recovery_point}, {:?}", self.expected));
         let log = self.open(recovery_point, had_clean_shutdown).expect("opened");
         self.high_watermark = self.high_watermark.clamp(log.log_start_offset(), log.log_end_offset());
         log.update_high_watermark(self.high_watermark);
@@ -172,11 +172,11 @@ impl Model {
         invariants::nothing_is_left_over(&log);
         let found = self.check(&log, self.expected);
         faults::clear();
-        self.go_on_from(log, &found);
+        self.resume_from(log, &found);
     }
 
     /// Continues from the records that the log still holds.
-    fn go_on_from(&mut self, log: Log, found: &Found) {
+    fn resume_from(&mut self, log: Log, found: &LogContent) {
         found.records.iter().for_each(|record| self.written.settle(record));
         self.expected = Expected {
             synced_end: log.recovery_point().min(log.log_end_offset()),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// A record, or a transaction's marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum What {
+pub(super) enum RecordKind {
     Data { key: String, value: Option<String> },
     Marker { commit: bool },
 }
@@ -18,14 +18,14 @@ pub(super) struct WrittenRecord {
     pub(super) sequence: i32,
     pub(super) transactional: bool,
     pub(super) begins_batch: bool,
-    pub(super) what: What,
+    pub(super) what: RecordKind,
 }
 
 impl WrittenRecord {
     pub(super) fn key_and_value(&self) -> Option<(&str, Option<&str>)> {
         match &self.what {
-            What::Data { key, value } => Some((key, value.as_deref())),
-            What::Marker { .. } => None,
+            RecordKind::Data { key, value } => Some((key, value.as_deref())),
+            RecordKind::Marker { .. } => None,
         }
     }
 }
@@ -36,7 +36,7 @@ pub(super) struct FoundRecord {
     pub(super) timestamp: i64,
     pub(super) producer_id: i64,
     pub(super) transactional: bool,
-    pub(super) what: What,
+    pub(super) what: RecordKind,
 }
 
 impl FoundRecord {
@@ -92,7 +92,7 @@ impl Written {
     }
 
     pub(super) fn has_marker(&self, from: i64, end: i64) -> bool {
-        self.range(from, end).any(|(_, record)| matches!(record.what, What::Marker { .. }))
+        self.range(from, end).any(|(_, record)| matches!(record.what, RecordKind::Marker { .. }))
     }
 
     /// Returns the transactions of a log that ends at `end`.
@@ -100,19 +100,19 @@ impl Written {
         let (mut all, mut open): (Vec<Transaction>, BTreeMap<i64, usize>) = (Vec::new(), BTreeMap::new());
         for (offset, record) in self.range(0, end) {
             match record.what {
-                What::Data { .. } if record.transactional => {
+                RecordKind::Data { .. } if record.transactional => {
                     let at = *open.entry(record.producer_id).or_insert_with(|| {
                         all.push(Transaction { producer_id: record.producer_id, offsets: Vec::new(), marker: None });
                         all.len() - 1
                     });
                     all[at].offsets.push(offset);
                 }
-                What::Marker { commit } => {
+                RecordKind::Marker { commit } => {
                     if let Some(at) = open.remove(&record.producer_id) {
                         all[at].marker = Some((offset, commit));
                     }
                 }
-                What::Data { .. } => {}
+                RecordKind::Data { .. } => {}
             }
         }
         let mut undecided_or_aborted = Vec::new();

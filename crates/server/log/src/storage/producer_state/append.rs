@@ -26,7 +26,7 @@ pub(in crate::storage) struct ProducerAppend {
 
 impl ProducerAppend {
     /// Sets the transaction.version for marker checks and the verification for sequence checks.
-    pub(in crate::storage) fn by_rules_of(mut self, transaction_version: i16, verification: Option<Verification>) -> ProducerAppend {
+    pub(in crate::storage) fn with_txn_rules(mut self, transaction_version: i16, verification: Option<Verification>) -> ProducerAppend {
         self.transaction_version = transaction_version;
         self.verification = verification;
         self

@@ -136,7 +136,7 @@ fn state_comes_back_from_the_newest_whole_snapshot() {
 }
 
 #[test]
-fn stray_snapshots_go_but_a_clean_stops_newest_stays() {
+fn stray_snapshots_are_removed_except_the_last_shutdown_snapshot() {
     let dir = tempfile::tempdir().expect("temporary directory");
     for offset in [0, 5, 10, 15, 20, 25] {
         fs::write_synced(&dir.path().join(format!("{offset:020}.snapshot")), b"").expect("written");

@@ -13,15 +13,15 @@ use crate::storage::fs;
 use crate::storage::inspect::{InspectError, LogEntry, LogFile};
 use crate::storage::log::AppendOrigin;
 use crate::storage::producer_state::{CompletedTxn, ProducerState};
-use crate::storage::scan::{Next, WholeBatches};
+use crate::storage::scan::{NextHeader, WholeBatches};
 use crate::storage::txn_index::AbortedTxn;
 
-pub(in crate::storage) struct Recovery {
+pub(in crate::storage) struct RecoveryResult {
     /// Whether bytes after the last valid batch were truncated.
     pub(in crate::storage) is_cut: bool,
     /// False if a batch that was accepted turned out to be wrong and was cut off too. The rebuilt
     /// state is then wrong, and the caller must repeat the recovery with the original `producers`.
-    pub(in crate::storage) is_right: bool,
+    pub(in crate::storage) is_state_valid: bool,
 }
 
 impl Segment {
@@ -37,10 +37,10 @@ impl Segment {
         epochs: &mut LeaderEpochs,
         read: &dyn Fn(u64),
         before_cut: &dyn Fn(Boundary) -> Result<(), StorageError>,
-    ) -> Result<Recovery, StorageError> {
+    ) -> Result<RecoveryResult, StorageError> {
         let size = self.size_bytes();
         let file = self.file()?;
-        self.refuse_old_messages(&file, size)?;
+        self.reject_old_messages(&file, size)?;
         self.damage.forget(&mut self.damage.list(), |_| true);
         self.bad_blocks.forget(|_| true);
         let mut inner = self.inner();
@@ -55,7 +55,7 @@ impl Segment {
         let mut next_offset = self.base_offset;
         // The position of the previous batch, if offsets are missing before it.
         let mut late = None;
-        let mut is_right = true;
+        let mut is_state_valid = true;
         let valid = loop {
             let position = batches.position();
             let batch = match batches.next()? {
@@ -68,7 +68,7 @@ impl Segment {
                 Err(error) => {
                     let overlaps = matches!(error, BatchError::InvalidBatch(_));
                     let position = if overlaps && let Some(late) = late { late } else { position };
-                    is_right = !(overlaps && late.is_some());
+                    is_state_valid = !(overlaps && late.is_some());
                     tracing::warn!(path = %self.path().display(), position, %error, "found an invalid batch; the log is cut here");
                     break position;
                 }
@@ -110,7 +110,7 @@ impl Segment {
         inner.time_index.maybe_append(max_timestamp)?;
         inner.offset_index.file.write_out()?;
         inner.time_index.file.write_out()?;
-        Ok(Recovery { is_cut, is_right })
+        Ok(RecoveryResult { is_cut, is_state_valid })
     }
 
     /// Returns the gap before the last batch that recovery has read.
@@ -120,14 +120,14 @@ impl Segment {
 
     /// Rejects a segment that starts with pre-0.11 messages, which truncation would destroy. They
     /// precede all newer batches, and their checksum distinguishes them from corruption.
-    pub(super) fn refuse_old_messages(&self, file: &File, size: u64) -> Result<(), StorageError> {
-        const MOST_BYTES: u64 = 256 << 20;
+    pub(super) fn reject_old_messages(&self, file: &File, size: u64) -> Result<(), StorageError> {
+        const MAX_BYTES: u64 = 256 << 20;
         let path = self.path();
         let mut begin = [0; HEADER_SIZE_UP_TO_MAGIC];
         if fs::read_at(file, path, &mut begin, 0)? < begin.len() || begin[HEADER_SIZE_UP_TO_MAGIC - 1] > 1 {
             return Ok(());
         }
-        match LogFile::open(path)?.batches(0, size.min(MOST_BYTES)).next_entry() {
+        match LogFile::open(path)?.batches(0, size.min(MAX_BYTES)).next_entry() {
             Ok(Some(LogEntry::Message(message))) if message.is_valid => {
                 let reason = format!(
                     "holds messages of the format before Kafka 0.11 (magic {}), which cannot be recovered here after an unclean stop; \
@@ -204,7 +204,7 @@ impl Segment {
                 return Ok(false);
             }
         }
-        self.know_max_timestamp(&mut inner)?;
+        self.load_max_timestamp(&mut inner)?;
         let max = inner.max_timestamp()?;
         inner.max_timestamp = Some(self.later_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
         Ok(true)
@@ -225,7 +225,7 @@ impl Segment {
             let mut batch_at = |offset| {
                 let from = inner.offset_index.lookup(offset)?;
                 let found = self.first_reaching(self.headers_from(&file, from, size)?, offset)?;
-                Ok::<_, StorageError>(if let Next::Batch(located) = found { Some(located.header) } else { None })
+                Ok::<_, StorageError>(if let NextHeader::Batch(located) = found { Some(located.header) } else { None })
             };
             let is_of_it = |header: &BatchHeader| header.producer_id == txn.producer_id && header.is_transactional();
             let marker = batch_at(txn.last_offset)?;

@@ -11,19 +11,19 @@ use crate::storage::damage::Damage;
 use crate::storage::epochs::LeaderEpochs;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::scan::{Headers, Located, Next, WholeBatches};
+use crate::storage::scan::{Headers, LocatedHeader, NextHeader, WholeBatches};
 use crate::storage::time_index::TimestampOffset;
 
 /// The result of searching a segment for an offset.
-pub(in crate::storage) enum Found {
+pub(in crate::storage) enum OffsetLookup {
     Batch(Position),
     Damage(Box<Damage>),
     Nothing,
 }
 
-impl From<Located> for Found {
-    fn from(Located { header, position }: Located) -> Found {
-        Found::Batch(Position { base_offset: header.base_offset, position, size_bytes: header.size_bytes() })
+impl From<LocatedHeader> for OffsetLookup {
+    fn from(LocatedHeader { header, position }: LocatedHeader) -> OffsetLookup {
+        OffsetLookup::Batch(Position { base_offset: header.base_offset, position, size_bytes: header.size_bytes() })
     }
 }
 
@@ -32,45 +32,45 @@ impl Segment {
     /// below byte `end`. Fails if it may be among damaged bytes.
     pub(in crate::storage) fn translate_offset(&self, offset: i64, end: u64) -> Result<Option<Position>, StorageError> {
         match self.find(offset, end)? {
-            Found::Batch(batch) => Ok(Some(batch)),
-            Found::Damage(damage) => Err((*damage).into()),
-            Found::Nothing => Ok(None),
+            OffsetLookup::Batch(batch) => Ok(Some(batch)),
+            OffsetLookup::Damage(damage) => Err((*damage).into()),
+            OffsetLookup::Nothing => Ok(None),
         }
     }
 
     /// Returns the byte position at which `offset` begins, even within a corrupt range.
     pub(in crate::storage) fn position_of(&self, offset: i64) -> Result<Option<u64>, StorageError> {
         Ok(match self.find(offset, self.size_bytes())? {
-            Found::Batch(batch) => Some(batch.position),
-            Found::Damage(damage) => Some(damage.bytes.start),
-            Found::Nothing => None,
+            OffsetLookup::Batch(batch) => Some(batch.position),
+            OffsetLookup::Damage(damage) => Some(damage.bytes.start),
+            OffsetLookup::Nothing => None,
         })
     }
 
-    pub(in crate::storage) fn find(&self, offset: i64, end: u64) -> Result<Found, StorageError> {
+    pub(in crate::storage) fn find(&self, offset: i64, end: u64) -> Result<OffsetLookup, StorageError> {
         if self.is_damaged() {
-            return self.find_with_care(offset, end);
+            return self.find_verified(offset, end);
         }
         if end == 0 {
-            return Ok(Found::Nothing);
+            return Ok(OffsetLookup::Nothing);
         }
         let entry = {
             let mut inner = self.inner();
             if let Some(batch) = inner.latest.reaching(offset) {
-                return Ok(if batch.position + batch.size_bytes as u64 <= end { Found::Batch(batch) } else { Found::Nothing });
+                return Ok(if batch.position + batch.size_bytes as u64 <= end { OffsetLookup::Batch(batch) } else { OffsetLookup::Nothing });
             }
             inner.offset_index.lookup(offset)?
         };
         match self.first_reaching(self.headers_from(&*self.file()?, entry, end)?, offset)? {
-            Next::Batch(located) if located.header.base_offset <= offset => Ok(located.into()),
-            _ => self.find_with_care(offset, end),
+            NextHeader::Batch(located) if located.header.base_offset <= offset => Ok(located.into()),
+            _ => self.find_verified(offset, end),
         }
     }
 
     /// The slow path of [`Segment::find`], for gaps and corrupt segments. A corrupt header can look
     /// like a gap, so the batches around a gap are verified.
     #[cold]
-    fn find_with_care(&self, offset: i64, end: u64) -> Result<Found, StorageError> {
+    fn find_verified(&self, offset: i64, end: u64) -> Result<OffsetLookup, StorageError> {
         let (mut is_surveyed, mut trusts_index) = (false, true);
         loop {
             let known = self.damage();
@@ -81,19 +81,19 @@ impl Segment {
             let stop = ahead.as_ref().map_or(end, |damage| damage.bytes.start).min(self.size_bytes());
             let next = if floor.position >= stop || ahead.as_ref().is_some_and(|damage| damage.offsets.start <= offset) {
                 is_surveyed = true;
-                Next::End
+                NextHeader::End
             } else {
                 let (file, entry) = (self.file()?, self.inner().offset_index.lookup(offset)?);
                 let indexed = if trusts_index && entry.1 > floor.position { self.headers_at(&file, entry, stop)? } else { None };
                 self.first_reaching(indexed.unwrap_or_else(|| self.headers(&file, floor.position, stop)), offset)?
             };
             let until = match next {
-                Next::Batch(located) if is_surveyed || located.header.base_offset <= offset => return Ok(located.into()),
-                Next::End if is_surveyed => return Ok(ahead.map_or(Found::Nothing, |damage| Found::Damage(damage.into()))),
+                NextHeader::Batch(located) if is_surveyed || located.header.base_offset <= offset => return Ok(located.into()),
+                NextHeader::End if is_surveyed => return Ok(ahead.map_or(OffsetLookup::Nothing, |damage| OffsetLookup::Damage(damage.into()))),
                 // The bytes are intact, so the segment was truncated concurrently.
-                Next::Unreadable(_) if !trusts_index => return Ok(Found::Nothing),
-                Next::Batch(Located { position, .. }) | Next::Unreadable(position) => position + 1,
-                Next::End => stop,
+                NextHeader::Unreadable(_) if !trusts_index => return Ok(OffsetLookup::Nothing),
+                NextHeader::Batch(LocatedHeader { position, .. }) | NextHeader::Unreadable(position) => position + 1,
+                NextHeader::End => stop,
             };
             self.survey(offset, until)?;
             (is_surveyed, trusts_index) = (true, !is_surveyed);
@@ -110,7 +110,7 @@ impl Segment {
         if position > 0 {
             let mut headers = self.headers(file, position, end);
             let is_right = |header: &BatchHeader| header.base_offset >= self.base_offset && header.last_offset() <= offset;
-            if matches!(headers.peek()?, Next::Batch(located) if is_right(&located.header)) {
+            if matches!(headers.peek()?, NextHeader::Batch(located) if is_right(&located.header)) {
                 return Ok(Some(headers));
             }
             tracing::debug!(path = %self.path().display(), position, offset, "an index entry is wrong, or its batch is being cut off");
@@ -119,10 +119,10 @@ impl Segment {
     }
 
     /// Returns the first batch whose last offset is at least `offset`, or what comes instead.
-    pub(super) fn first_reaching(&self, mut headers: Headers<'_>, offset: i64) -> Result<Next, StorageError> {
+    pub(super) fn first_reaching(&self, mut headers: Headers<'_>, offset: i64) -> Result<NextHeader, StorageError> {
         loop {
             match headers.next()? {
-                Next::Batch(located) if located.header.last_offset() < offset => {}
+                NextHeader::Batch(located) if located.header.last_offset() < offset => {}
                 next => return Ok(next),
             }
         }
@@ -140,7 +140,7 @@ impl Segment {
     pub(super) fn visit_located(
         &self,
         entry: (i64, u64),
-        mut visit: impl FnMut(&Located) -> Result<(), StorageError>,
+        mut visit: impl FnMut(&LocatedHeader) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let size = self.size_bytes();
         if size == 0 {
@@ -150,9 +150,9 @@ impl Segment {
         let mut headers = self.headers_from(&file, entry, size)?;
         loop {
             match headers.next()? {
-                Next::Batch(located) => visit(&located)?,
-                Next::End => return Ok(()),
-                Next::Unreadable(position) => headers.go_on(|window, end| {
+                NextHeader::Batch(located) => visit(&located)?,
+                NextHeader::End => return Ok(()),
+                NextHeader::Unreadable(position) => headers.seek_with(|window, end| {
                     let (at, end) = (Boundary { position, ..self.start() }, Boundary { position: end, offset: i64::MAX });
                     Ok(resume(window, at, end, |_, _| Ok(false))?.position)
                 })?,
@@ -172,17 +172,17 @@ impl Segment {
     }
 
     /// Returns whether a time index entry matches its batch, or `None` if that is unreadable.
-    fn is_true(&self, inner: &mut Inner, entry: TimestampOffset) -> Result<Option<bool>, StorageError> {
+    fn entry_is_valid(&self, inner: &mut Inner, entry: TimestampOffset) -> Result<Option<bool>, StorageError> {
         let (file, from) = (self.file()?, inner.offset_index.lookup(entry.offset)?);
         Ok(match self.first_reaching(self.headers_from(&file, from, self.size_bytes())?, entry.offset)? {
-            Next::Batch(Located { header, .. }) => Some(header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp),
-            Next::End => Some(false),
-            Next::Unreadable(_) => None,
+            NextHeader::Batch(LocatedHeader { header, .. }) => Some(header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp),
+            NextHeader::End => Some(false),
+            NextHeader::Unreadable(_) => None,
         })
     }
 
     /// Loads the largest timestamp from the time index, or from the batches if it is wrong.
-    pub(super) fn know_max_timestamp(&self, inner: &mut Inner) -> Result<(), StorageError> {
+    pub(super) fn load_max_timestamp(&self, inner: &mut Inner) -> Result<(), StorageError> {
         if inner.max_timestamp.is_some() {
             return Ok(());
         }
@@ -190,7 +190,7 @@ impl Segment {
         let size = self.size_bytes();
         let is_empty = inner.time_index.file.len() == 0;
         // Trust the entry if its batch is unreadable, or retention could delete too early.
-        if !is_empty && size > 0 && self.is_true(inner, max)? == Some(false) {
+        if !is_empty && size > 0 && self.entry_is_valid(inner, max)? == Some(false) {
             tracing::warn!(path = %inner.time_index.file.path().display(), "the last time index entry is wrong; looking for the largest timestamp");
             max = self.later_timestamp(TimestampOffset { timestamp: -1, offset: self.base_offset }, (self.base_offset, 0))?;
         }
@@ -211,7 +211,7 @@ impl Segment {
     pub(in crate::storage) fn verify_max_timestamp(&self) -> Result<(), StorageError> {
         let mut inner = self.inner();
         if inner.latest.next_offset().is_none() {
-            self.know_max_timestamp(&mut inner)?;
+            self.load_max_timestamp(&mut inner)?;
             let max = inner.max_timestamp()?;
             inner.max_timestamp = Some(self.later_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
         }
@@ -235,7 +235,7 @@ impl Segment {
 
     /// Returns the offset after the last batch below `offset`, or `offset` if a batch has it.
     pub(in crate::storage) fn end_below(&self, offset: i64) -> Result<i64, StorageError> {
-        let Found::Batch(next) = self.find(offset, self.size_bytes())? else { return Ok(offset) };
+        let OffsetLookup::Batch(next) = self.find(offset, self.size_bytes())? else { return Ok(offset) };
         if next.base_offset <= offset {
             return Ok(offset);
         }
@@ -286,7 +286,7 @@ impl Segment {
         let file = self.file()?;
         let (mut next_offset, mut end) = (self.base_offset, 0);
         let mut headers = self.headers_from(&file, last, size)?;
-        while let Next::Batch(Located { header, position }) = headers.next()? {
+        while let NextHeader::Batch(LocatedHeader { header, position }) = headers.next()? {
             (next_offset, end) = (header.next_offset(), position + header.size_bytes() as u64);
         }
         Ok((next_offset, end))
@@ -302,7 +302,7 @@ impl Segment {
         let floor = {
             let mut inner = self.inner();
             let entry = inner.time_index.lookup(timestamp)?;
-            if entry.timestamp >= 0 && self.is_true(&mut inner, entry)? != Some(false) { entry.offset } else { self.base_offset }
+            if entry.timestamp >= 0 && self.entry_is_valid(&mut inner, entry)? != Some(false) { entry.offset } else { self.base_offset }
         };
         let is_it = |at, offset| at >= timestamp && offset >= starting_offset;
         self.find_record(floor.max(starting_offset), |header| header.max_timestamp >= timestamp, is_it)
@@ -313,7 +313,7 @@ impl Segment {
     pub(in crate::storage) fn find_max_timestamp(&self) -> Result<Option<(i64, i64, i32)>, StorageError> {
         let max = {
             let mut inner = self.inner();
-            self.know_max_timestamp(&mut inner)?;
+            self.load_max_timestamp(&mut inner)?;
             inner.max_timestamp()?
         };
         self.find_record(max.offset, |header| header.max_timestamp == max.timestamp, |at, _| at == max.timestamp)
@@ -354,7 +354,7 @@ impl Segment {
     /// Returns the largest timestamp, or -1 if there is none.
     pub(in crate::storage) fn max_timestamp(&self) -> Result<i64, StorageError> {
         let mut inner = self.inner();
-        self.know_max_timestamp(&mut inner)?;
+        self.load_max_timestamp(&mut inner)?;
         Ok(inner.max_timestamp()?.timestamp)
     }
 
@@ -377,8 +377,8 @@ impl Segment {
         const STEP_BYTES: u64 = 256 << 10;
         let (size, mut has_passed_damage, mut goes_on) = (self.size_bytes(), false, true);
         let mut offset = match self.headers(&*self.file()?, from, size).next()? {
-            Next::Batch(first) => first.header.base_offset.max(self.base_offset),
-            Next::End | Next::Unreadable(_) => self.base_offset,
+            NextHeader::Batch(first) => first.header.base_offset.max(self.base_offset),
+            NextHeader::End | NextHeader::Unreadable(_) => self.base_offset,
         };
         while goes_on {
             let at = Boundary { position: from, offset };

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_wire::internal::sync::Mutex;
 
 use super::Segment;
-use super::walk::{Boundary, Walk, last_batches, resume};
-use crate::storage::damage::{self, Damage, Spoils};
+use super::walk::{Boundary, BatchWalker, last_batches, resume};
+use crate::storage::damage::{self, Damage, TaintedState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::scan::Window;
@@ -77,9 +77,9 @@ impl Segment {
     }
 
     /// Records that state was rebuilt without the corrupt batches from `position` on.
-    pub(in crate::storage) fn note_spoiled(&self, position: u64, spoils: Spoils) {
+    pub(in crate::storage) fn mark_tainted(&self, position: u64, taints: TaintedState) {
         for damage in self.damage.list().iter_mut().filter(|damage| damage.bytes.start >= position) {
-            damage.spoils = damage.spoils.max(spoils);
+            damage.taints = damage.taints.max(taints);
         }
     }
 
@@ -89,9 +89,9 @@ impl Segment {
         let (file, end) = (self.file()?, self.end());
         let mut window = self.window(&file, end.position, until.saturating_sub(from.position));
         let stop = self.damage_from(from.position).map_or(end, |damage| start_of(&damage));
-        let mut walk = Walk::new(&mut window, from, stop);
+        let mut walk = BatchWalker::new(&mut window, from, stop);
         let fault = match walk.verify(until)? {
-            Ok(verified) if !walk.doubts_first || from.position == 0 => return self.survey_if_short(verified, end),
+            Ok(verified) if !walk.first_unverified || from.position == 0 => return self.survey_if_short(verified, end),
             Ok(verified) => {
                 self.survey(from.offset, from.position + 1)?;
                 let damage = self.damage_from(from.position).filter(|damage| damage.bytes.start < verified.position);
@@ -117,7 +117,7 @@ impl Segment {
         }
         let on_disk = |file: File| {
             let mut window = Window::uncached(&file, &path, end.position);
-            Walk::new(&mut window, from, next.as_ref().map_or(end, start_of)).verify(until)
+            BatchWalker::new(&mut window, from, next.as_ref().map_or(end, start_of)).verify(until)
         };
         // Direct reads may be unsupported. The ordinary read below reports real errors.
         let fault = match fs::uncached::open(&path).and_then(|file| file.map(on_disk).transpose()) {
@@ -168,7 +168,7 @@ impl Segment {
                 at = known.get(next).map_or(end, end_of);
                 continue;
             }
-            let mut walk = Walk::new(&mut window, at, stop);
+            let mut walk = BatchWalker::new(&mut window, at, stop);
             let fault = match walk.verify(until)? {
                 Ok(verified) => {
                     at = verified;
@@ -215,7 +215,7 @@ impl Segment {
     fn add_lost_end(&self, known: &mut Vec<Damage>, between: Range<Boundary>) {
         self.add_damage(known, between, "the file is shorter than its index says".to_owned());
         // An empty byte range cannot be repaired in place.
-        known.last_mut().into_iter().for_each(|damage| damage.spoils = Spoils::State);
+        known.last_mut().into_iter().for_each(|damage| damage.taints = TaintedState::State);
     }
 
     fn add_damage(&self, known: &mut Vec<Damage>, between: Range<Boundary>, problem: String) {
@@ -225,7 +225,7 @@ impl Segment {
             offsets: between.start.offset..between.end.offset.max(between.start.offset),
             problem,
             segment_base_offset: self.base_offset,
-            spoils: Spoils::Nothing,
+            taints: TaintedState::Nothing,
         };
         known.insert(known.partition_point(|it| it.bytes.start < damage.bytes.start), damage.clone());
         self.damage.is_there.store(true, Ordering::Release);
@@ -242,7 +242,7 @@ impl Segment {
                 return Ok(floor);
             }
             // Before Kafka 4.0 an entry could have the position of the first of several batches.
-            let mut walk = Walk::new(window, Boundary { position, offset: floor.offset }, end);
+            let mut walk = BatchWalker::new(window, Boundary { position, offset: floor.offset }, end);
             while walk.at.position < end.position && walk.at.offset <= last_offset && walk.step(u64::MAX)?.is_ok() {}
             if walk.at.position > position && walk.at.offset == last_offset + 1 {
                 return Ok(walk.at);
@@ -288,7 +288,7 @@ impl Segment {
         let end = self.end();
         if end.position > 0 {
             let file = self.file()?;
-            fs::empty_if_unreadable(|| self.refuse_old_messages(&file, end.position))?;
+            fs::empty_if_unreadable(|| self.reject_old_messages(&file, end.position))?;
         }
         self.survey(self.base_offset, u64::MAX)?;
         let (indexed_offset, _) = self.inner().offset_index.last()?;

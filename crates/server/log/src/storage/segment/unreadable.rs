@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::{Boundary, Inner, Segment};
 use crate::storage::bad_blocks::overlap;
-use crate::storage::damage::{Damage, Spoils};
+use crate::storage::damage::{Damage, TaintedState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::scan::Window;
@@ -42,7 +42,7 @@ impl Segment {
         let (file, size) = (self.file()?, self.size_bytes());
         let mut readable = self.bad_blocks.all();
         readable.retain(|bad| Window::for_bytes(&file, self.path(), size, 0).visit(bad.start..bad.end.min(size), |_, _| Ok(())).is_ok());
-        let is_gone = |damage: &Damage| damage.spoils == Spoils::Nothing && readable.iter().any(|it| overlap(it, &damage.bytes));
+        let is_gone = |damage: &Damage| damage.taints == TaintedState::Nothing && readable.iter().any(|it| overlap(it, &damage.bytes));
         let mut known = self.damage.list();
         let gone: Vec<Damage> = known.iter().filter(|damage| is_gone(damage)).cloned().collect();
         self.bad_blocks.forget(|bad| readable.contains(bad));

@@ -18,7 +18,7 @@ const PIECE_BYTES: usize = 64 << 10;
 /// place look like a gap until the right ones follow.
 const LOOK_AHEAD_BYTES: u64 = 128 << 10;
 /// A run of batches this long is assumed not to be embedded in a record's value.
-const CONVINCING_BYTES: u64 = 4 << 20;
+const MIN_RUN_BYTES: u64 = 4 << 20;
 
 /// The boundary between two batches. The one before it ends below `offset`, and the one after it does
 /// not begin below.
@@ -35,20 +35,20 @@ pub(super) struct Fault {
     pub(super) is_unreadable: bool,
 }
 
-pub(super) struct Walk<'w, 'f> {
+pub(super) struct BatchWalker<'w, 'f> {
     window: &'w mut Window<'f>,
     pub(super) at: Boundary,
     end: Boundary,
     /// Where the latest gap in the offsets is.
     pub(super) gap: Option<Boundary>,
-    /// Set by [`Walk::verify`] if a gap follows the first batch. Its base offset may then be too low,
+    /// Set by [`BatchWalker::verify`] if a gap follows the first batch. Its base offset may then be too low,
     /// which only the batch before it can show.
-    pub(super) doubts_first: bool,
+    pub(super) first_unverified: bool,
 }
 
-impl<'w, 'f> Walk<'w, 'f> {
-    pub(super) fn new(window: &'w mut Window<'f>, at: Boundary, end: Boundary) -> Walk<'w, 'f> {
-        Walk { window, at, end, gap: None, doubts_first: false }
+impl<'w, 'f> BatchWalker<'w, 'f> {
+    pub(super) fn new(window: &'w mut Window<'f>, at: Boundary, end: Boundary) -> BatchWalker<'w, 'f> {
+        BatchWalker { window, at, end, gap: None, first_unverified: false }
     }
 
     /// Passes one batch, and verifies its checksum if it does not reach beyond byte `verified_to`.
@@ -115,12 +115,12 @@ impl<'w, 'f> Walk<'w, 'f> {
                 return Ok(Err(fault));
             }
             first_end.get_or_insert(self.at);
-            self.doubts_first |= self.gap == first_end;
+            self.first_unverified |= self.gap == first_end;
             if self.at.position <= verified_to {
                 verified = self.at;
             }
         }
-        self.doubts_first |= first_end.is_some_and(|at| at.position == self.end.position && at.offset < self.end.offset);
+        self.first_unverified |= first_end.is_some_and(|at| at.position == self.end.position && at.offset < self.end.offset);
         Ok(Ok(verified))
     }
 }
@@ -146,7 +146,7 @@ pub(super) fn last_batches(
     }
     let mut found = None;
     let first = resume(window, at, end, |_, position| {
-        let mut walk = Walk::new(ahead, Boundary { position, ..at }, end);
+        let mut walk = BatchWalker::new(ahead, Boundary { position, ..at }, end);
         let (is_passed, next) = (walk.step(0)?.is_ok(), walk.at);
         if !is_passed || walk.step(u64::MAX)?.is_ok() {
             return Ok(false);
@@ -187,7 +187,7 @@ pub(super) fn resume(
             position += (bytes.len() - BATCH_OVERHEAD + 1) as u64;
             continue;
         };
-        let mut walk = Walk::new(window, candidate, end);
+        let mut walk = BatchWalker::new(window, candidate, end);
         position = loop {
             let before = walk.at.position;
             let Ok(header) = walk.step(u64::MAX)? else { break before.max(candidate.position + 1) };
@@ -195,7 +195,7 @@ pub(super) fn resume(
             if candidate.offset == at.offset && walk.gap.is_some_and(|gap| gap.position == before) {
                 break before;
             }
-            let is_long = walk.at.position == end.position || walk.at.position - candidate.position >= CONVINCING_BYTES;
+            let is_long = walk.at.position == end.position || walk.at.position - candidate.position >= MIN_RUN_BYTES;
             if is_long || is_indexed(header.last_offset(), before)? {
                 return Ok(candidate);
             }

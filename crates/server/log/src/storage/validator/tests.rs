@@ -132,7 +132,7 @@ fn the_time_of_the_append_is_stamped_with_a_new_checksum() {
 }
 
 #[test]
-fn a_wrong_maximum_timestamp_is_put_right() {
+fn a_wrong_max_timestamp_is_corrected() {
     for compression in Compression::ALL {
         let mut bytes = batch(compression, &[(NOW_MS, None), (NOW_MS - 5, None)]);
         BatchViewMut::parse(&mut bytes).expect("a batch").set_max_timestamp(TimestampType::CreateTime, NOW_MS + 9);
@@ -152,7 +152,7 @@ fn a_timestamp_that_the_header_hides_is_found() {
 }
 
 #[test]
-fn another_codec_of_the_topic_is_applied() {
+fn a_batch_is_recompressed_with_the_topics_codec() {
     for source in Compression::ALL {
         for (target, codec) in [(CompressionType::Uncompressed, Compression::None), (CompressionType::Zstd { level: 3 }, Compression::Zstd)]
         {
@@ -234,7 +234,7 @@ fn the_records_must_be_what_the_header_says() {
 }
 
 #[test]
-fn a_trusted_batch_is_inflated_only_where_its_header_cannot_tell() {
+fn a_trusted_batch_is_decompressed_only_if_its_header_is_insufficient() {
     let error = |bytes: &[u8], config: &LogConfig| validate_as(bytes, config, Content::Trusted).err();
     let nonsense = forged(Compression::Zstd, b"nonsense", 3);
     assert!(error(&nonsense, &LogConfig::default()).is_none());
@@ -254,7 +254,7 @@ fn a_trusted_batch_is_inflated_only_where_its_header_cannot_tell() {
 }
 
 #[test]
-fn a_batch_that_inflates_beyond_all_measure_is_too_large() {
+fn a_decompression_bomb_is_rejected_as_too_large() {
     // One record of 300 MB, in some tens of kilobytes.
     let mut records = Vec::new();
     let body = 300_000_000_u32;
@@ -286,7 +286,7 @@ fn a_batch_that_inflates_beyond_all_measure_is_too_large() {
 }
 
 #[test]
-fn of_very_many_records_at_fault_only_the_first_are_named() {
+fn record_errors_are_capped() {
     let count = 50_000;
     let mut records = Vec::new();
     for offset in 0..count {

@@ -20,7 +20,7 @@ use ottla_wire::internal::Collect;
 use tempfile::NamedTempFile;
 
 use super::say;
-use crate::node::{founding, missing_disk};
+use crate::node::{bootstrap_check, missing_disk};
 
 /// The default cluster id of the `apache/kafka` image.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
@@ -38,7 +38,7 @@ pub(super) fn other_nodes(config: &BrokerConfig, variables: Variables<'_>) -> an
     }
     // The first controller of a cluster begins without brokers.
     let found =
-        if config.is_broker() { founding::other_nodes(config).map(|(found, _)| found) } else { founding::other_controllers(config) };
+        if config.is_broker() { bootstrap_check::other_nodes(config).map(|(found, _)| found) } else { bootstrap_check::other_controllers(config) };
     Ok(found)
 }
 

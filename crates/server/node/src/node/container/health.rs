@@ -32,14 +32,14 @@ const ADDRESSES: [&str; 11] = [
 
 /// How long the check waits for a broker whose controller runs. Nodes that start together usually
 /// have their quorum by then, so what waits for their health finds them serving.
-const QUORUM_PATIENCE: Duration = Duration::from_millis(2500);
-const ANSWER_PATIENCE: Duration = Duration::from_secs(4);
-const LOOK: Duration = Duration::from_millis(50);
+const QUORUM_TIMEOUT: Duration = Duration::from_millis(2500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// ApiVersions of version 0 with its length, the correlation id 0 and no client id.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
 
-fn noted(file: &Path) -> PathBuf {
+fn addresses_file(file: &Path) -> PathBuf {
     file.with_extension("addresses")
 }
 
@@ -49,12 +49,12 @@ pub(super) fn note_addresses(file: &Path, config: &BrokerConfig) -> io::Result<(
     let is_address = |name: &str| ADDRESSES.contains(&name) && (name != "process.roles" || config.roles_are_given());
     let addresses = config.originals().iter().filter(|(name, _)| is_address(name));
     let lines: Vec<String> = addresses.map(|(name, value)| format!("{name}={}\n", value.replace(['\r', '\n'], " "))).collect();
-    std::fs::write(noted(file), lines.concat())
+    std::fs::write(addresses_file(file), lines.concat())
 }
 
 /// Returns the file that says where the node with the properties in `file` listens.
 pub(super) fn properties_file(file: &Path) -> PathBuf {
-    Some(noted(file)).filter(|noted| noted.exists()).unwrap_or_else(|| file.to_owned())
+    Some(addresses_file(file)).filter(|noted| noted.exists()).unwrap_or_else(|| file.to_owned())
 }
 
 /// Succeeds if the node serves clients, or if it is a controller that waits for the others.
@@ -66,17 +66,17 @@ pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<
     let controller = config.controller_listeners().next();
     let is_plain = |endpoint: &&Endpoint| endpoint.security_protocol == SecurityProtocol::Plaintext;
     let Some(clients) = config.broker_listeners().find(is_plain).or_else(|| config.broker_listeners().next()) else {
-        return controller.map_or(Ok(()), |controller| ask(controller).with_context(|| failure(controller)));
+        return controller.map_or(Ok(()), |controller| probe_listener(controller).with_context(|| failure(controller)));
     };
     let is_sole_voter = !config.roles_are_given() || config.quorum_voters().map(|(id, _)| id).eq([config.node_id]);
     let began = Instant::now();
     loop {
-        match (ask(clients), controller.filter(|_| !is_sole_voter)) {
+        match (probe_listener(clients), controller.filter(|_| !is_sole_voter)) {
             (Err(error), Some(controller)) if error.kind() == ErrorKind::ConnectionRefused => {
-                if began.elapsed() >= QUORUM_PATIENCE {
-                    return ask(controller).with_context(|| failure(controller));
+                if began.elapsed() >= QUORUM_TIMEOUT {
+                    return probe_listener(controller).with_context(|| failure(controller));
                 }
-                std::thread::sleep(LOOK);
+                std::thread::sleep(POLL_INTERVAL);
             }
             (answer, _) => return answer.with_context(|| failure(clients)),
         }
@@ -84,14 +84,14 @@ pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<
 }
 
 /// Connects to a listener, and waits for an answer unless that would need TLS or a login.
-fn ask(endpoint: &Endpoint) -> io::Result<()> {
+fn probe_listener(endpoint: &Endpoint) -> io::Result<()> {
     let host = endpoint.host.as_deref().filter(|host| !is_wildcard(host)).unwrap_or("127.0.0.1");
     let mut failure = io::Error::from(ErrorKind::AddrNotAvailable);
     for address in (host, endpoint.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, ANSWER_PATIENCE) {
+        match TcpStream::connect_timeout(&address, RESPONSE_TIMEOUT) {
             Ok(_) if endpoint.security_protocol != SecurityProtocol::Plaintext => return Ok(()),
             Ok(mut stream) => {
-                stream.set_read_timeout(Some(ANSWER_PATIENCE))?;
+                stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
                 stream.write_all(&API_VERSIONS)?;
                 // The whole response is read, because the node would get a reset otherwise.
                 let mut length = [0; 4];

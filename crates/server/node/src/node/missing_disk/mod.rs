@@ -18,16 +18,16 @@ use ottla_log::storage::meta_properties::{META_PROPERTIES, MetaProperties};
 use tracing::{info, warn};
 
 use self::mounts::Mounts;
-use self::notes::Notes;
-use super::founding;
+use self::notes::LocationNotes;
+use super::bootstrap_check;
 
 /// The hint that tells the user how to start with an empty directory on purpose.
-pub(super) const ON_PURPOSE: &str = "run 'ottla serve' once with --new-cluster to create a new, empty cluster";
+pub(super) const NEW_CLUSTER_HINT: &str = "run 'ottla serve' once with --new-cluster to create a new, empty cluster";
 
 /// Fails if the directories are unformatted and a disk appears to be missing. Changes no files.
 pub(super) fn check_node(config: &BrokerConfig) -> anyhow::Result<()> {
     let advice =
-        if founding::other_nodes(config).is_some() { "format it with kafka-storage if it is meant to be empty" } else { ON_PURPOSE };
+        if bootstrap_check::other_nodes(config).is_some() { "format it with kafka-storage if it is meant to be empty" } else { NEW_CLUSTER_HINT };
     check(&directories(config), advice)
 }
 
@@ -37,7 +37,7 @@ pub(super) fn check(dirs: &[PathBuf], on_purpose: &str) -> anyhow::Result<()> {
     if dirs.iter().any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true)) {
         return Ok(());
     }
-    let (mounts, notes) = (Mounts::read(), Notes::of_user(dirs));
+    let (mounts, notes) = (Mounts::read(), LocationNotes::of_user(dirs));
     for dir in dirs {
         let noted = || notes.as_ref()?.read(dir)?.evidence(dir, &mounts);
         if let Some(evidence) = unmounted(dir, &mounts).or_else(noted) {
@@ -60,7 +60,7 @@ fn unmounted(path: &Path, mounts: &Mounts) -> Option<String> {
 /// a script before each start, so signs of a missing disk only cause a warning.
 pub(super) fn note(config: &BrokerConfig) {
     let dirs = directories(config);
-    let (mounts, notes) = (Mounts::read(), Notes::of_user(&dirs));
+    let (mounts, notes) = (Mounts::read(), LocationNotes::of_user(&dirs));
     for dir in &dirs {
         // Keep the recorded location of a failed directory.
         let Ok(Some(MetaProperties { cluster_id, .. })) = MetaProperties::read(dir) else { continue };

@@ -11,7 +11,7 @@ const MAX_LINKS: usize = 40;
 
 /// The types of file system whose id comes from their UUID. That of others, such as XFS, comes from
 /// a device number or from chance, and can change at a reboot.
-const WITH_LASTING_ID: [&str; 5] = ["ext2", "ext3", "ext4", "btrfs", "zfs"];
+const STABLE_ID_FILE_SYSTEMS: [&str; 5] = ["ext2", "ext3", "ext4", "btrfs", "zfs"];
 
 struct Mount {
     point: PathBuf,
@@ -29,7 +29,7 @@ pub(super) struct Mounts {
 
 /// A directory's location, stable across reboots and service sandboxes. The default means unknown.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct DiskLocation {
     /// The file system type, and its id if that is stable across reboots.
     pub(super) file_system: String,
     /// The path from the root of that file system.
@@ -78,16 +78,16 @@ impl Mounts {
     }
 
     /// Returns where `dir` lies, or would lie if it were created.
-    pub(super) fn place(&self, dir: &Path) -> Option<Place> {
+    pub(super) fn place(&self, dir: &Path) -> Option<DiskLocation> {
         let dir = resolve(dir);
         let mount = self.holder(&dir)?;
         let mut file_system = mount.kind.clone();
-        if WITH_LASTING_ID.contains(&mount.kind.as_str()) {
+        if STABLE_ID_FILE_SYSTEMS.contains(&mount.kind.as_str()) {
             // Below the mount point, btrfs has another id for each subvolume.
             file_system = format!("{file_system} {:x}", rustix::fs::statvfs(&mount.point).ok()?.f_fsid);
         }
         let inside: PathBuf = mount.root.components().chain(dir.strip_prefix(&mount.point).ok()?.components()).collect();
-        Some(Place { file_system, inside: inside.to_string_lossy().escape_debug().to_string() })
+        Some(DiskLocation { file_system, inside: inside.to_string_lossy().escape_debug().to_string() })
     }
 
     /// Returns the mount that holds a resolved path: the deepest, and of those the last.

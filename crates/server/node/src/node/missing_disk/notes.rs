@@ -11,29 +11,29 @@ use std::path::{Path, PathBuf};
 use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::fs;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 
-use super::mounts::{Mounts, Place, resolve};
+use super::mounts::{Mounts, DiskLocation, resolve};
 
 /// The file extension of the hard link.
 const LINK: &str = "link";
 
 /// The folder with the notes of all of a user's directories.
-pub(super) struct Notes(PathBuf);
+pub(super) struct LocationNotes(PathBuf);
 
 pub(super) struct Note {
     pub(super) cluster_id: String,
-    place: Place,
+    place: DiskLocation,
     link: PathBuf,
 }
 
-impl Notes {
+impl LocationNotes {
     /// Returns the notes directory for a node with these data directories, if one is suitable.
-    pub(super) fn of_user(dirs: &[PathBuf]) -> Option<Notes> {
-        Notes::choose(dirs, |name| std::env::var_os(name).map(PathBuf::from))
+    pub(super) fn of_user(dirs: &[PathBuf]) -> Option<LocationNotes> {
+        LocationNotes::choose(dirs, |name| std::env::var_os(name).map(PathBuf::from))
     }
 
-    fn choose(dirs: &[PathBuf], variable: impl Fn(&str) -> Option<PathBuf>) -> Option<Notes> {
+    fn choose(dirs: &[PathBuf], variable: impl Fn(&str) -> Option<PathBuf>) -> Option<LocationNotes> {
         let variable = |name: &str| variable(name).filter(|dir| dir.is_absolute());
         let folders = [
             variable("XDG_STATE_HOME").map(|dir| dir.join("ottla/disks")),
@@ -48,7 +48,7 @@ impl Notes {
         // would leave a note in its user's home.
         let is_fit =
             |folder: &PathBuf| !dirs.iter().any(|dir| folder.starts_with(dir)) && (is_temporary(folder) || !dirs.iter().all(is_temporary));
-        folders.into_iter().flatten().map(|folder| resolve(&folder)).find(is_fit).map(Notes)
+        folders.into_iter().flatten().map(|folder| resolve(&folder)).find(is_fit).map(LocationNotes)
     }
 
     /// Returns the file of a directory's note, and the note's first line. Links in the path stay,
@@ -62,7 +62,7 @@ impl Notes {
         let (file, name) = self.file(dir);
         let text = std::fs::read_to_string(&file).ok()?;
         let [noted, cluster_id, file_system, inside] = text.lines().collect::<Vec<_>>()[..] else { return None };
-        let place = Place { file_system: file_system.to_owned(), inside: inside.to_owned() };
+        let place = DiskLocation { file_system: file_system.to_owned(), inside: inside.to_owned() };
         (noted == name).then(|| Note { cluster_id: cluster_id.to_owned(), place, link: file.with_extension(LINK) })
     }
 
@@ -70,7 +70,7 @@ impl Notes {
     pub(super) fn write(&self, dir: &Path, cluster_id: &str, mounts: &Mounts) -> Result<(), StorageError> {
         let (file, name) = self.file(dir);
         let (link, meta) = (file.with_extension(LINK), dir.join(META_PROPERTIES));
-        let Place { file_system, inside } = mounts.place(dir).unwrap_or_default();
+        let DiskLocation { file_system, inside } = mounts.place(dir).unwrap_or_default();
         let text = format!("{name}\n{cluster_id}\n{file_system}\n{inside}\n");
         let mut has_changed = !std::fs::read(&file).is_ok_and(|found| found == text.as_bytes());
         if !is_same_file(&link, &meta) {
@@ -86,7 +86,7 @@ impl Notes {
     /// Removes the notes of deleted directories, and notes of `meta`'s directory under an old path.
     fn remove_outdated(&self, meta: &Path) {
         let links = fs::list(&self.0).unwrap_or_default().into_iter().filter(|path| path.extension().is_some_and(|end| end == LINK));
-        for link in links.filter(|link| is_last_name(link) == Some(true) || is_same_file(link, meta)) {
+        for link in links.filter(|link| is_last_link(link) == Some(true) || is_same_file(link, meta)) {
             let _ = std::fs::remove_file(link.with_extension("")).and_then(|()| std::fs::remove_file(&link));
         }
     }
@@ -95,13 +95,13 @@ impl Notes {
 impl Note {
     /// Returns evidence that the recorded data of `dir` is elsewhere rather than deleted.
     pub(super) fn evidence(&self, dir: &Path, mounts: &Mounts) -> Option<String> {
-        if let Some(is_deleted) = is_last_name(&self.link) {
+        if let Some(is_deleted) = is_last_link(&self.link) {
             let link = shell_word(&self.link.to_string_lossy());
             let found = format!("its data was moved or hidden, not deleted (look with: find / -samefile {link})");
             return (!is_deleted).then_some(found);
         }
         let (then, now) = (&self.place, mounts.place(dir)?);
-        (*then != Place::default() && *then != now).then(|| {
+        (*then != DiskLocation::default() && *then != now).then(|| {
             let (was, is) = (&then.file_system, &now.file_system);
             format!("its data lay on another file system ({} on {was}, and now {} on {is})", then.inside, now.inside)
         })
@@ -109,7 +109,7 @@ impl Note {
 }
 
 /// Returns whether `link` is the file's only remaining hard link, or `None` if it is missing.
-fn is_last_name(link: &Path) -> Option<bool> {
+fn is_last_link(link: &Path) -> Option<bool> {
     link.metadata().ok().map(|file| file.nlink() == 1)
 }
 
@@ -124,10 +124,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_file_system_is_evidence_and_the_same_one_is_not() {
+    fn only_a_changed_file_system_indicates_a_missing_disk() {
         let folder = tempfile::tempdir().expect("a directory");
         // The directory does not exist, so it gets no link, like one on another disk.
-        let (notes, dir) = (Notes(folder.path().join("notes")), Path::new("/disks/a/data"));
+        let (notes, dir) = (LocationNotes(folder.path().join("notes")), Path::new("/disks/a/data"));
         let (disk, bound) = (("/", "/disks/a", "xfs"), ("/srv/kafka", "/disks/a", "xfs"));
         for (then, now, is_missing) in [
             (&[disk][..], &[disk][..], false),
@@ -146,10 +146,10 @@ mod tests {
     }
 
     #[test]
-    fn notes_lie_neither_in_the_data_nor_in_a_lasting_home_for_temporary_data() {
+    fn notes_are_not_stored_in_data_dirs_or_in_home_for_temporary_data() {
         let chosen = |dir: &str, variables: &[(&str, &str)]| {
             let variable = |name: &str| variables.iter().find(|(it, _)| *it == name).map(|(_, value)| PathBuf::from(value));
-            Notes::choose(&[dir.into()], variable).map(|notes| notes.0)
+            LocationNotes::choose(&[dir.into()], variable).map(|notes| notes.0)
         };
         assert_eq!(chosen("/disks/a", &[("HOME", "/usr")]), Some("/usr/.local/state/ottla/disks".into()));
         assert_eq!(chosen("/disks/a", &[("HOME", "/usr"), ("XDG_DATA_HOME", "/d")]), Some("/d/ottla-disks".into()));

@@ -37,7 +37,7 @@ async fn a_voter_that_is_formatted_as_standalone_stops_and_the_others_go_on() {
     cluster.format_standalone(lost).await;
     cluster.write("without").await;
     cluster.start_node(lost);
-    let reason = tokio::time::timeout(PATIENCE, cluster.node(lost).controller.failed()).await.expect("it stops");
+    let reason = tokio::time::timeout(TIMEOUT, cluster.node(lost).controller.failed()).await.expect("it stops");
     assert!(reason.contains("--no-initial-controllers"), "{reason}");
     assert!(reason.contains("if this node has the cluster's topics"), "it cannot know which quorum is the right one: {reason}");
     cluster.drop_node(lost).await;
@@ -71,7 +71,7 @@ async fn create_topic(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_keeps_its_metadata_from_a_quorum_that_was_founded_again() {
+async fn a_broker_rejects_a_reformatted_quorum_and_keeps_its_metadata() {
     // The new quorum demands truncation, or offers a snapshot behind or ahead of the broker's log.
     for (has_snapshots, writes) in [(false, 0), (true, 0), (true, 100)] {
         let mut cluster = Cluster::start(1, 1, &[("metadata.max.idle.interval.ms", "0")]).await;
@@ -129,7 +129,7 @@ async fn a_broker_keeps_its_metadata_from_a_quorum_that_was_founded_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_controller_whose_metadata_finds_no_space_ends_unless_it_is_the_only_one() {
+async fn a_controller_with_a_full_disk_exits_unless_it_is_the_only_one() {
     let cluster = Cluster::format(3, 0, &[]).await;
     let properties = [
         ("process.roles", "controller".to_owned()),
@@ -153,13 +153,13 @@ async fn a_controller_whose_metadata_finds_no_space_ends_unless_it_is_the_only_o
     server.shutdown().await;
 
     let alone = Cluster::start(1, 0, &[]).await;
-    assert!(!full_disks::ends_for_metadata(alone.node(0), None).await);
+    assert!(!full_disks::must_exit_for_metadata(alone.node(0), None).await);
 }
 
 /// A publisher whose disk hangs until the sender is dropped.
-struct Hanging(Mutex<std::sync::mpsc::Receiver<()>>);
+struct HangingPublisher(Mutex<std::sync::mpsc::Receiver<()>>);
 
-impl Publisher for Hanging {
+impl Publisher for HangingPublisher {
     fn name(&self) -> &str {
         "Hanging"
     }
@@ -177,11 +177,11 @@ async fn a_controller_whose_publisher_hangs_becomes_active_and_answers_other_nod
     let mut disks = Vec::new();
     for index in 0..3 {
         let (disk, hanging) = std::sync::mpsc::channel();
-        cluster.start_publishing(index, vec![Arc::new(Hanging(Mutex::new(hanging)))]);
+        cluster.start_publishing(index, vec![Arc::new(HangingPublisher(Mutex::new(hanging)))]);
         disks.push(disk);
     }
     cluster.start_node(3);
-    tokio::time::timeout(PATIENCE, create_topic(cluster.node(3))).await.expect("answered");
+    tokio::time::timeout(TIMEOUT, create_topic(cluster.node(3))).await.expect("answered");
     assert!((0..3).all(|index| cluster.node(index).image().topics.is_empty()));
     drop(disks);
     eventually("topic everywhere", || cluster.running().all(|(_, node)| node.image().topics.topic("t").is_some()).then_some(())).await;
@@ -195,7 +195,7 @@ mod closed_ports {
     use super::*;
 
     /// A fake broker with only a port and a heartbeat connection.
-    struct Shell {
+    struct FakeBroker {
         id: i32,
         epoch: i64,
         /// Keeps the port while nobody listens there.
@@ -207,7 +207,7 @@ mod closed_ports {
     /// The sessions outlast the tests, so only the death watch fences.
     const LONG_SESSIONS: (&str, &str) = ("broker.session.timeout.ms", "600000");
 
-    impl Shell {
+    impl FakeBroker {
         fn socket(port: u16) -> TcpSocket {
             let socket = TcpSocket::new_v4().expect("a socket");
             socket.set_reuseport(true).expect("set");
@@ -216,12 +216,12 @@ mod closed_ports {
         }
 
         /// Registers and unfences a broker whose port refuses connections.
-        async fn register(cluster: &Cluster, id: i32) -> Shell {
-            let port = Shell::socket(0);
+        async fn register(cluster: &Cluster, id: i32) -> FakeBroker {
+            let port = FakeBroker::socket(0);
             let node = cluster.node(cluster.leader().await);
             let request = registration(node, id, Some(port.local_addr().expect("bound").port()));
             let epoch = node.controller.register_broker(request).await.broker_epoch;
-            let mut shell = Shell { id, epoch, port, listener: None, connection: None };
+            let mut shell = FakeBroker { id, epoch, port, listener: None, connection: None };
             shell.heartbeat(cluster).await;
             eventually("unfencing", || cluster.running().all(|(_, node)| node.image().cluster.is_active(id)).then_some(())).await;
             shell
@@ -240,9 +240,9 @@ mod closed_ports {
 
         /// Opens the port, and waits until this many controllers have found it.
         async fn listen(&mut self, controllers: usize) {
-            let listener = Shell::socket(self.port.local_addr().expect("bound").port()).listen(16).expect("listening");
+            let listener = FakeBroker::socket(self.port.local_addr().expect("bound").port()).listen(16).expect("listening");
             for _ in 0..controllers {
-                tokio::time::timeout(PATIENCE, listener.accept()).await.expect("the controller tries again").expect("accepted");
+                tokio::time::timeout(TIMEOUT, listener.accept()).await.expect("the controller tries again").expect("accepted");
             }
             self.listener = Some(listener);
         }
@@ -257,14 +257,14 @@ mod closed_ports {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn the_death_watch_finds_a_port_that_opens_late_under_any_name() {
         let cluster = Cluster::start(1, 0, &[LONG_SESSIONS]).await;
-        let mut broker = Shell::register(&cluster, 11).await;
+        let mut broker = FakeBroker::register(&cluster, 11).await;
         broker.heartbeat(&cluster).await;
         broker.listen(1).await;
         broker.die(cluster.node(0)).await;
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_new_controller_does_not_take_a_firewall_for_a_death() {
+    async fn a_new_controller_does_not_fence_a_firewalled_broker() {
         let patient = [
             ("controller.quorum.fetch.timeout.ms", "20000"),
             ("inter.broker.listener.name", "INTERNAL"),
@@ -272,13 +272,13 @@ mod closed_ports {
             LONG_SESSIONS,
         ];
         let mut cluster = Cluster::start(3, 0, &patient).await;
-        let mut walled = Shell::register(&cluster, 11).await;
+        let mut walled = FakeBroker::register(&cluster, 11).await;
         walled.listen(3).await;
         walled.listener = None;
         let leader = cluster.leader().await;
         cluster.close(leader).await;
         // Once the death watch has checked a later broker, it has checked the first one too.
-        let mut later = Shell::register(&cluster, 12).await;
+        let mut later = FakeBroker::register(&cluster, 12).await;
         later.listen(2).await;
         let node = cluster.node(cluster.leader().await);
         later.die(node).await;
@@ -286,9 +286,9 @@ mod closed_ports {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_broken_connection_is_not_a_death_while_living_brokers_refuse_too() {
+    async fn a_broker_is_not_fenced_if_live_brokers_refuse_connections_too() {
         let cluster = Cluster::start(1, 0, &[LONG_SESSIONS]).await;
-        let (mut broken, mut witness) = (Shell::register(&cluster, 11).await, Shell::register(&cluster, 12).await);
+        let (mut broken, mut witness) = (FakeBroker::register(&cluster, 11).await, FakeBroker::register(&cluster, 12).await);
         broken.listen(1).await;
         witness.listen(1).await;
         cluster.write("seen").await;
@@ -306,7 +306,7 @@ mod closed_ports {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_death_watch_can_be_turned_off() {
     let cluster = Cluster::start(1, 0, &[("controller.death.watch.enable", "false")]).await;
-    tokio::time::timeout(PATIENCE, death_watch::run(Arc::clone(cluster.node(0)))).await.expect("it does not run");
+    tokio::time::timeout(TIMEOUT, death_watch::run(Arc::clone(cluster.node(0)))).await.expect("it does not run");
     let misspelled = [("controller.death.watch.enable".to_owned(), "off".to_owned())].into_iter().collect();
     let error = BrokerConfig::from_properties(&misspelled).expect_err("refused");
     assert_eq!(error.to_string(), "controller.death.watch.enable=off: expected true or false");

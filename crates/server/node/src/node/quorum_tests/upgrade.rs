@@ -24,13 +24,13 @@ impl Cluster {
     }
 
     /// Asks for the upgrade until all voters have reported.
-    async fn upgrade_patiently(&self, validate_only: bool) {
+    async fn upgrade_with_retries(&self, validate_only: bool) {
         let upgraded = async {
             while self.upgrade(&[KRAFT_VERSION], validate_only).await.is_err() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, upgraded).await.expect("all voters report");
+        tokio::time::timeout(TIMEOUT, upgraded).await.expect("all voters report");
     }
 
     async fn all_have(&self, level: i16) {
@@ -48,12 +48,12 @@ async fn a_static_quorum_is_upgraded_once_all_voters_have_reported() {
     assert!(refusal.contains("3 has not reported") || refusal.contains("3 have not reported"), "{refusal}");
 
     cluster.start_node(2);
-    cluster.upgrade_patiently(true).await;
+    cluster.upgrade_with_retries(true).await;
     cluster.upgrade(&[KRAFT_VERSION, ("share.version", 9)], false).await.expect_err("there is no such level");
     cluster.write("unchanged").await;
     assert!(cluster.running().all(|(_, node)| node.controller.kraft_version() == 0));
 
-    cluster.upgrade_patiently(false).await;
+    cluster.upgrade_with_retries(false).await;
     let leader = cluster.leader().await;
     cluster.drop_node(leader).await;
     cluster.write("after").await;
@@ -66,7 +66,7 @@ async fn a_static_quorum_is_upgraded_once_all_voters_have_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgrade_that_only_a_dead_leader_has_is_void() {
+async fn an_uncommitted_upgrade_of_a_dead_leader_is_discarded() {
     let mut cluster = Cluster::start(3, 0, &[STATIC]).await;
     cluster.write("before").await;
     cluster.settled().await;
@@ -95,7 +95,7 @@ async fn an_upgrade_that_only_a_dead_leader_has_is_void() {
     cluster.start_node(leader);
     cluster.all_have(0).await;
     // Only a node that knows itself to be a voter reports.
-    cluster.upgrade_patiently(false).await;
+    cluster.upgrade_with_retries(false).await;
     cluster.all_have(1).await;
     assert_eq!(users(&*cluster.settled().await), ["before", "without"]);
 }
@@ -103,7 +103,7 @@ async fn an_upgrade_that_only_a_dead_leader_has_is_void() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn upgraded_voters_that_all_move_find_each_other_by_the_configuration() {
     let mut cluster = Cluster::start(3, 1, &[STATIC]).await;
-    cluster.upgrade_patiently(false).await;
+    cluster.upgrade_with_retries(false).await;
     cluster.all_have(1).await;
     // The old ports stay open, so that nothing else gets them.
     let mut old_ports = Vec::new();

@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 
 const FETCH_BYTES: i32 = 1 << 20;
 /// The timeout after which the next replica is tried.
-const PATIENCE: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A replica on another broker. Its reads block.
 pub(super) struct Peer<'a> {
@@ -89,7 +89,7 @@ impl Source for Peer<'_> {
             offset,
             FETCH_BYTES,
         );
-        let response = self.unless_stopping(async { tokio::time::timeout(PATIENCE, fetchers.fetch_once(self.id, &request)).await });
+        let response = self.unless_stopping(async { tokio::time::timeout(FETCH_TIMEOUT, fetchers.fetch_once(self.id, &request)).await });
         let response = response.and_then(|in_time| in_time.ok()?.ok()).ok_or("does not answer")?;
         let (code, log_start_offset, records) = fetched(response);
         self.last_answer.set(Some(code));

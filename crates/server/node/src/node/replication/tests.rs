@@ -27,7 +27,7 @@ use super::*;
 use crate::node::server::Server;
 
 const TOPIC: Uuid = Uuid::from_u128(0x7070);
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Brokers 1, 2 and so on, each with a directory of its own.
 struct Cluster {
@@ -186,7 +186,7 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("never: {what}"));
+    tokio::time::timeout(TIMEOUT, wait).await.unwrap_or_else(|_| panic!("never: {what}"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -207,7 +207,7 @@ async fn a_follower_that_has_caught_up_joins_the_isr() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deposed_leader_cuts_what_nobody_copied() {
+async fn a_former_leader_truncates_unreplicated_records() {
     let cluster = Cluster::start(2, &[1, 2], &[1, 2], &[]).await;
     cluster.append(1, 5, 1).expect("appended");
     cluster.replicas_are_equal(1).await;
@@ -327,7 +327,7 @@ fn append_at(log: &Log, offsets: &[i64]) {
 }
 
 /// Returns a cluster whose leader has records at these offsets, all of them committed.
-async fn led_with(offsets: &[i64]) -> Arc<Cluster> {
+async fn cluster_with_offsets(offsets: &[i64]) -> Arc<Cluster> {
     let cluster = Cluster::start(2, &[1], &[1], &[]).await;
     cluster.elect(1);
     append_at(&cluster.log(1), offsets);
@@ -338,7 +338,7 @@ async fn led_with(offsets: &[i64]) -> Arc<Cluster> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_the_leader_has_too() {
     for (of_leader, cuts) in [(&[0, 1, 2, 5, 6][..], 1), (&[0, 5, 6], 0)] {
-        let cluster = led_with(of_leader).await;
+        let cluster = cluster_with_offsets(of_leader).await;
         let log_dirs = cluster.servers[1].broker().replicas.log_dirs();
         let config = ottla_log::storage::config::LogConfig { segment_bytes: 100, ..Default::default() };
         let own = log_dirs.create(cluster.partition(1).topic_partition(), TOPIC, None, Arc::new(config)).expect("created");
@@ -362,10 +362,10 @@ fn log_that_starts_at(cluster: &Cluster, start: i64) -> Arc<Log> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_without_records_copies_the_leaders_from_its_start() {
+async fn an_empty_log_replicates_from_the_leaders_log_start() {
     // Inside the leader's log, at its end, after its end, and truncated inside a gap.
     for (start, end) in [(1, 1), (3, 3), (100, 100), (1, 2)] {
-        let cluster = led_with(&[0, 1, 2]).await;
+        let cluster = cluster_with_offsets(&[0, 1, 2]).await;
         let own = log_that_starts_at(&cluster, start);
         append_at(&own, &[end + 1]);
         own.truncate_to(end).expect("cut");
@@ -376,8 +376,8 @@ async fn a_log_without_records_copies_the_leaders_from_its_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_of_which_a_cut_leaves_nothing_copies_the_leaders_from_its_start() {
-    let cluster = led_with(&[0, 1]).await;
+async fn a_fully_truncated_log_replicates_from_the_leaders_log_start() {
+    let cluster = cluster_with_offsets(&[0, 1]).await;
     cluster.elect(1);
     cluster.append(1, 3, 1).expect("appended");
     let own = log_that_starts_at(&cluster, 3);
@@ -390,7 +390,7 @@ async fn a_log_of_which_a_cut_leaves_nothing_copies_the_leaders_from_its_start()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_can_be_elected_never_moves_back_to_the_leaders_start() {
     for (isr, eligible) in [(vec![1, 2], vec![]), (vec![1], vec![2])] {
-        let cluster = led_with(&[0, 1, 2]).await;
+        let cluster = cluster_with_offsets(&[0, 1, 2]).await;
         // Its retention was quicker than the leader's.
         let own = log_that_starts_at(&cluster, 3);
         let (replicas, directories) = (Some(vec![1, 2]), Some(vec![Uuid::ZERO; 2]));
@@ -405,14 +405,14 @@ async fn a_replica_that_can_be_elected_never_moves_back_to_the_leaders_start() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_replica_copies_the_gaps_of_a_topic_that_was_compacted_once() {
-    let cluster = led_with(&[0, 5, 9]).await;
+    let cluster = cluster_with_offsets(&[0, 5, 9]).await;
     cluster.assign(&[1, 2]);
     cluster.replicas_are_equal(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_refuses_a_gap_that_no_compaction_can_have_left() {
-    let cluster = led_with(&[0]).await;
+    let cluster = cluster_with_offsets(&[0]).await;
     cluster.servers[1].broker().replicas.stop_fetching().await;
     cluster.assign(&[1, 2]);
     append_at(&cluster.log(1), &[5]);

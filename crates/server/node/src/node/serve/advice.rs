@@ -12,7 +12,7 @@ use ottla_log::metadata::format::FormatError;
 use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::log_dirs::OpenError;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
-use ottla_wire::common::inert::shell_quoted;
+use ottla_wire::common::escape::shell_quoted;
 use ottla_wire::common::properties::is_quoted;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -42,7 +42,7 @@ pub(crate) fn for_config(error: &ConfigError, properties: &BTreeMap<String, Stri
 /// Returns what to do if the data is in a directory whose real name is, for example, `${env:DIR}`,
 /// because former releases did not resolve references. A start with a new, empty directory would
 /// look as if all data were lost.
-pub(super) fn for_data_below_reference(properties: &BTreeMap<String, String>, log_dirs: &[PathBuf]) -> Option<String> {
+pub(super) fn for_unresolved_data_dir(properties: &BTreeMap<String, String>, log_dirs: &[PathBuf]) -> Option<String> {
     let written = properties.get("log.dirs").or_else(|| properties.get("log.dir"))?;
     let is_formatted = |dir: &Path| dir.join(META_PROPERTIES).exists();
     let mut moved = written.split(',').map(|dir| PathBuf::from(dir.trim())).zip(log_dirs);
@@ -53,7 +53,7 @@ pub(super) fn for_data_below_reference(properties: &BTreeMap<String, String>, lo
 }
 
 /// Returns the error of a node that did not start, with what the user can do.
-pub(super) fn explained(error: StartError) -> anyhow::Error {
+pub(super) fn with_advice(error: StartError) -> anyhow::Error {
     let storage = match &error {
         StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::DuplicateBrokerRegistration }) => {
             return anyhow::anyhow!(
@@ -146,13 +146,13 @@ mod tests {
     #[test]
     fn a_controller_that_is_not_active_yet_counts_as_not_reached() {
         let error = StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::NotController });
-        assert!(explained(error).to_string().starts_with("no active controller could be reached"));
+        assert!(with_advice(error).to_string().starts_with("no active controller could be reached"));
     }
 
     #[test]
     fn a_controllers_full_disk_is_named() {
         let error = StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::KafkaStorageError });
-        assert!(explained(error).to_string().starts_with("the active controller has no space"));
+        assert!(with_advice(error).to_string().starts_with("the active controller has no space"));
     }
 
     #[test]
@@ -160,7 +160,7 @@ mod tests {
         let root = tempfile::tempdir().expect("a temporary directory");
         let [old, new] = ["${env:DIR}", "real"].map(|name| root.path().join(name));
         let properties = [("log.dirs".to_owned(), old.display().to_string())].into();
-        let advice = || for_data_below_reference(&properties, std::slice::from_ref(&new));
+        let advice = || for_unresolved_data_dir(&properties, std::slice::from_ref(&new));
         assert_eq!(advice(), None, "nothing is there");
         let format = |dir: &Path| {
             std::fs::create_dir(dir).expect("created");
@@ -168,7 +168,7 @@ mod tests {
         };
         format(&old);
         assert!(advice().is_some_and(|text| text.ends_with(&format!("mv '{}' '{}'", old.display(), new.display()))));
-        assert_eq!(for_data_below_reference(&properties, std::slice::from_ref(&old)), None, "nothing resolves it");
+        assert_eq!(for_unresolved_data_dir(&properties, std::slice::from_ref(&old)), None, "nothing resolves it");
         format(&new);
         assert_eq!(advice(), None, "both are in use");
     }

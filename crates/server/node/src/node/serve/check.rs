@@ -17,7 +17,7 @@ use ottla_control_plane::quorum::refusal::Refusal;
 use ottla_control_plane::quorum::{Quorum, StoredMetadata};
 use ottla_control_plane::schema_validation::registry;
 use ottla_control_plane::schema_validation::validator::OpenValidator;
-use ottla_data_plane::access::warn_of_inert_networks;
+use ottla_data_plane::access::warn_of_unmatchable_hosts;
 use ottla_data_plane::schema_validation::warn_of_missing_registry;
 use ottla_log::internal::{StartCheck, StartFinding, is_in_use, needs_formatting};
 use ottla_log::metadata::config::directory_names;
@@ -32,15 +32,15 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use tracing::warn;
 
-use super::command_line::{Options, Stop};
+use super::command_line::{Options, EarlyExit};
 use super::{advice, check_properties, parse_config, stays_secure};
-use crate::metrics::endpoint::Observed;
+use crate::metrics::endpoint::MetricsSources;
 use crate::net::endpoints;
 use crate::net::ports::host_and_port;
 use crate::node::parts::{NodeParts, format_options, log_dirs_options, metadata_only_dir};
 use crate::node::server::{check_config, open_listeners, tiering_config};
 use crate::node::start_error::StartError;
-use crate::node::{founding, missing_disk};
+use crate::node::{bootstrap_check, missing_disk};
 
 /// The read attempts for a running node's metadata log, whose files may be deleted meanwhile.
 const READ_ATTEMPTS: usize = 5;
@@ -97,7 +97,7 @@ impl Check {
         });
         let clock: Arc<dyn Clock> = SystemClock::shared();
         let is_valid = self
-            .step(SETTINGS, || check_config(&config).and_then(|()| tiering_config(&config).map(drop)).map_err(advice::explained))
+            .step(SETTINGS, || check_config(&config).and_then(|()| tiering_config(&config).map(drop)).map_err(advice::with_advice))
             .is_some();
         let is_running = config.log_dirs.iter().chain(metadata_only_dir(&config)).any(|dir| is_in_use(dir).unwrap_or(false));
         self.found.is_running = is_running;
@@ -114,7 +114,7 @@ impl Check {
         let configs = Arc::new(DynamicConfig::new(Arc::new(startable)));
         let Some(parts) = self.step(LISTENERS, || Ok(NodeParts::new(Arc::clone(&configs), Arc::clone(&clock)))) else { return };
         let stored = if has_directories { self.step(METADATA, || metadata(&options, &config, &parts, is_running)) } else { None };
-        self.step(LISTENERS, || runtime.block_on(listeners(&config, &parts, stored.as_ref(), is_running)).map_err(advice::explained));
+        self.step(LISTENERS, || runtime.block_on(listeners(&config, &parts, stored.as_ref(), is_running)).map_err(advice::with_advice));
         if let Some(stored) = &stored {
             self.step(DIRECTORIES, || no_directory_is_left_out(&config, &stored.image));
             self.step(SETTINGS, || no_replica_is_abandoned(&config, &stored.image));
@@ -126,8 +126,8 @@ impl Check {
         let (options, mut file) = self.step(SETTINGS, || {
             let words = std::iter::once(format!("--config={file}")).chain(overrides.iter().map(|text| format!("--override={text}")));
             let options = Options::parse(words.map(OsString::from)).map_err(|stop| match stop {
-                Stop::Mistake(text) => anyhow!(text),
-                Stop::Help(help) => help.into(),
+                EarlyExit::Mistake(text) => anyhow!(text),
+                EarlyExit::Help(help) => help.into(),
             })?;
             let file = options.properties(None)?;
             Ok((options, file))
@@ -178,7 +178,7 @@ fn no_topic_is_refused(config: &BrokerConfig, image: &MetadataImage) -> anyhow::
 
 fn directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<()> {
     let format = format_options(config, clock);
-    if needs_formatting(&format).map_err(|error| advice::explained(error.into()))? {
+    if needs_formatting(&format).map_err(|error| advice::with_advice(error.into()))? {
         missing_disk::check_node(config)?;
         // Startup would succeed, but with a new node instead of the one that the operator means.
         bail!(
@@ -187,12 +187,12 @@ fn directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<
             config.metadata_log_dir.display()
         );
     }
-    LogDirs::is_first_opening(&log_dirs_options(config, clock, Arc::default())).map_err(|error| advice::explained(error.into()))?;
+    LogDirs::is_first_opening(&log_dirs_options(config, clock, Arc::default())).map_err(|error| advice::with_advice(error.into()))?;
     let mut online = config.log_dirs.len();
     for dir in &format.log_dirs {
         let Err(error) = is_in_use(dir) else { continue };
         if *dir == config.metadata_log_dir || online == 1 {
-            return Err(advice::explained(OpenError::Storage(error).into()));
+            return Err(advice::with_advice(OpenError::Storage(error).into()));
         }
         online -= 1;
         warn!("the log directory {} would be offline: {error}", dir.display());
@@ -241,7 +241,7 @@ fn metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, is_runn
             stored = Quorum::read_beside(&quorum, &config.log_dirs);
         }
     }
-    let stored = stored.map_err(|error| advice::explained(error.into()))?;
+    let stored = stored.map_err(|error| advice::with_advice(error.into()))?;
     // Without `--secure` and `--insecure` this only reads.
     stays_secure::note_node(options, config, &stored.image, None)?;
     parts.dynamic_config().update(&stored.image);
@@ -251,13 +251,13 @@ fn metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, is_runn
         warn_of_missing_registry(&stored.image, config.originals());
     }
     if config.authorizer.is_some() {
-        warn_of_inert_networks(&stored.image, |_| true);
+        warn_of_unmatchable_hosts(&stored.image, |_| true);
     }
     Ok(stored)
 }
 
 async fn listeners(config: &BrokerConfig, parts: &NodeParts, stored: Option<&StoredMetadata>, is_running: bool) -> Result<(), StartError> {
-    Observed::new(config).map_err(StartError::Config)?;
+    MetricsSources::new(config).map_err(StartError::Config)?;
     let is_of_listener = |address: &str| config.listeners.iter().any(|endpoint| address.ends_with(&format!(":{}", endpoint.port)));
     let _metrics = match endpoints::open_metrics(config).await {
         // The running node may have this port too.
@@ -266,7 +266,7 @@ async fn listeners(config: &BrokerConfig, parts: &NodeParts, stored: Option<&Sto
         }
         opened => Some(opened?),
     };
-    let is_alone = stored.map_or_else(|| config.is_controller() && founding::other_controllers(config).is_none(), |it| it.is_alone);
+    let is_alone = stored.map_or_else(|| config.is_controller() && bootstrap_check::other_controllers(config).is_none(), |it| it.is_alone);
     let (_reserved, ports) = open_listeners(parts, is_alone, stored.map(|it| it.users.clone()).unwrap_or_default()).await?;
     let Some(stored) = stored else { return Ok(()) };
     parts.authentication().advise(config, &stored.image);

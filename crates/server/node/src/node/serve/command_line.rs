@@ -10,13 +10,13 @@ use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_control_plane::config::is_secret;
 use ottla_controller::topic_policy;
-use ottla_service::companion::Companion;
+use ottla_service::colocated::ColocatedService;
 use ottla_service::rest_config::listeners::default_host;
 use ottla_wire::common::properties::{self, PropertiesFile};
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 
-use super::companions::{self, Chosen};
+use super::services::{self, ChosenService};
 use super::remote;
 
 /// The address on which the node listens if neither the command line nor a file sets one.
@@ -26,7 +26,7 @@ const DEFAULT_LISTEN: &str = "localhost:9092";
 pub(super) const MAX_NODES: u16 = 9;
 
 /// The data directory that former releases used if there was no home directory.
-const HOMELESS_DIR: &str = "ottla-data";
+const LEGACY_DATA_DIR: &str = "ottla-data";
 
 #[derive(Debug, Default)]
 pub(super) struct Options {
@@ -48,7 +48,7 @@ pub(super) struct Options {
     /// The size of a cluster to run on this machine; `None` for one node.
     pub(super) nodes: Option<u16>,
     /// The services of `--with`.
-    pub(super) companions: Vec<Chosen>,
+    pub(super) services: Vec<ChosenService>,
 }
 
 /// Returns the command line of `ottla serve`, which completions and the manual use too.
@@ -176,7 +176,7 @@ fn parse_override(text: &str) -> Result<(String, String), String> {
 }
 
 /// Why a command line does not start a node.
-pub(super) enum Stop {
+pub(super) enum EarlyExit {
     /// The user requested the help text.
     Help(clap::Error),
     /// The command line has a mistake, which is described in one line.
@@ -185,23 +185,23 @@ pub(super) enum Stop {
 
 impl Options {
     /// Parses the arguments after `ottla serve`.
-    pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Options, Stop> {
+    pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Options, EarlyExit> {
         Options::parse_with(args.into_iter().collect(), &[])
     }
 
     /// As [`Options::parse`], in an executable that has these services.
-    pub(super) fn parse_with(args: Vec<OsString>, known: &[Companion]) -> Result<Options, Stop> {
+    pub(super) fn parse_with(args: Vec<OsString>, known: &[ColocatedService]) -> Result<Options, EarlyExit> {
         let words = std::iter::once(OsString::from("ottla serve")).chain(args);
-        match companions::add_option(command(), known).bin_name("ottla serve").try_get_matches_from(words) {
+        match services::add_option(command(), known).bin_name("ottla serve").try_get_matches_from(words) {
             Ok(matches) => {
                 let mut options = Options::from_matches(&matches);
                 let with: Vec<String> = matches.try_get_many::<String>("with").ok().flatten().into_iter().flatten().cloned().collect();
                 let listen = options.listen.as_deref().unwrap_or(DEFAULT_LISTEN);
-                options.companions = companions::choose(known, &with, listen, &mut options.overrides).map_err(Stop::Mistake)?;
+                options.services = services::choose(known, &with, listen, &mut options.overrides).map_err(EarlyExit::Mistake)?;
                 Ok(options)
             }
-            Err(error) if error.use_stderr() => Err(Stop::Mistake(mistake(&error))),
-            Err(error) => Err(Stop::Help(error)),
+            Err(error) if error.use_stderr() => Err(EarlyExit::Mistake(mistake(&error))),
+            Err(error) => Err(EarlyExit::Help(error)),
         }
     }
 
@@ -221,7 +221,7 @@ impl Options {
             certificates: path("secure"),
             until_stdin_ends: matches.get_flag("until-stdin-ends"),
             nodes: matches.get_one("nodes").copied(),
-            companions: Vec::new(),
+            services: Vec::new(),
             json_log: matches.get_one::<String>("log-format").is_some_and(|format| format == "json"),
         }
     }
@@ -263,7 +263,7 @@ impl Options {
     }
 
     /// Returns the arguments that are passed on to each node of a local cluster.
-    pub(super) fn words_for_nodes(&self) -> Vec<String> {
+    pub(super) fn args_for_nodes(&self) -> Vec<String> {
         let mut words: Vec<String> =
             self.overrides.iter().flat_map(|(key, value)| ["--override".to_owned(), format!("{key}={value}")]).collect();
         if self.json_log {
@@ -430,7 +430,7 @@ fn default_data_dir() -> anyhow::Result<PathBuf> {
     let xdg = std::env::var_os("XDG_DATA_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
     match xdg.or_else(|| Some(home()?.join(".local/share"))) {
         Some(dir) => Ok(dir.join("ottla")),
-        None if Path::new(HOMELESS_DIR).is_dir() => Ok(PathBuf::from(HOMELESS_DIR)),
+        None if Path::new(LEGACY_DATA_DIR).is_dir() => Ok(PathBuf::from(LEGACY_DATA_DIR)),
         None => bail!("HOME is not set, so there is no place for the data; say where with --data DIR"),
     }
 }
@@ -449,7 +449,7 @@ mod tests {
 
     fn refused(words: &[&str]) -> String {
         match Options::parse(words.iter().map(OsString::from)) {
-            Err(Stop::Mistake(text)) => text,
+            Err(EarlyExit::Mistake(text)) => text,
             _ => panic!("not refused: {words:?}"),
         }
     }
@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn options_go_over_the_file_and_overrides_over_all() {
+    fn overrides_beat_options_which_beat_the_file() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "listeners=PLAINTEXT://a:1\nadvertised.listeners=PLAINTEXT://b:2\nlog.dirs=/x\nnum.partitions=5\n")
             .expect("written");
@@ -483,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn a_groups_first_consumer_waits_for_others_only_when_a_file_makes_it_a_real_broker() {
+    fn the_initial_rebalance_delay_is_zero_without_a_config_file() {
         const DELAY: &str = "group.initial.rebalance.delay.ms";
         let file = tempfile::NamedTempFile::new().expect("a file");
         assert_eq!(properties(&[])[DELAY], "0");
@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_on_the_command_line_leaves_the_controllers_theirs() {
+    fn the_listen_option_keeps_the_controller_listeners() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let text = "process.roles=broker,controller\nnode.id=1\nlisteners=INSIDE://a:1, CONTROLLER://a:2,OUTSIDE://b:3\n\
                     controller.listener.names=CONTROLLER\ninter.broker.listener.name=INSIDE\ncontroller.quorum.voters=1@a:2\n\
@@ -504,7 +504,7 @@ mod tests {
     }
 
     #[test]
-    fn all_addresses_may_be_written_in_any_way() {
+    fn every_wildcard_address_form_is_accepted() {
         for host in ["", "0.0.0.0", "[::]", "*"] {
             let all = properties(&["--listen", &format!("{host}:9092")]);
             assert_eq!(all["listeners"], "PLAINTEXT://:9092", "{host}");
@@ -539,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_one_line_with_the_next_step() {
+    fn a_usage_error_is_one_line_with_a_suggestion() {
         assert_eq!(refused(&["--lissen", ":1"]), "unexpected argument '--lissen'; did you mean --listen?");
         assert_eq!(refused(&["--override", "x"]), "invalid value 'x' for '--override <KEY=VALUE>': expected KEY=VALUE");
         assert!(refused(&["-daemon", "server.properties"]).contains("foreground"));

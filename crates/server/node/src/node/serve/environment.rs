@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn what_images_read_is_named_with_what_to_use_instead() {
+    fn container_variables_cause_a_warning_with_the_alternative() {
         assert_eq!(
             warned(&["PATH", "KAFKA_LISTENERS", "KAFKA_CFG_NODE_ID", "CLUSTER_ID"]).as_deref(),
             Some(
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn other_variables_are_no_matter() {
+    fn unrelated_variables_are_ignored() {
         assert_eq!(warned(&["HOME", "KAFKA_LOG", "KAFKA_HEAP_OPTS", "KAFKA_BOOTSTRAP_SERVERS", "KAFKA_CLI_COMPAT", "LISTENERS"]), None);
     }
 }

@@ -19,7 +19,7 @@ use ottla_control_plane::config::schema_validation::URL;
 use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
 use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_service::signals::StopSignals;
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::service_report;
@@ -29,14 +29,14 @@ use tokio::process::ChildStdin;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::command_line::{MAX_NODES, Options};
-use super::companions::{Companions, Host, has_registry};
+use super::services::{RunningServices, Host, has_registry};
 use super::secure::{Secured, node_security};
 use super::{own_registry, remote, stays_secure};
 use crate::node::missing_disk;
 use crate::service_states;
 
 /// How long a node may take to end before the next one is asked to.
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node of the cluster before its process runs.
 struct PlannedNode {
@@ -79,7 +79,7 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
     }
     let data: Vec<PathBuf> = (1..=count).map(|id| dir.join(format!("node-{id}/data"))).collect();
     if !options.expects_no_data() {
-        missing_disk::check(&data, missing_disk::ON_PURPOSE)?;
+        missing_disk::check(&data, missing_disk::NEW_CLUSTER_HINT)?;
     }
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let lock = File::create(dir.join(".lock")).with_context(|| format!("cannot write in {}", dir.display()))?;
@@ -146,7 +146,7 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
         running.insert(node.id, start(options, node, &events)?);
     }
     let mut addresses = BTreeMap::new();
-    let mut companions = Companions::default();
+    let mut services = RunningServices::default();
     let result = loop {
         tokio::select! {
             event = happened.recv() => match event {
@@ -156,7 +156,7 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
                         let all = addresses.values().map(String::as_str).collect::<Vec<_>>().join(",");
                         let (certificates, properties) = (secured.map(|secured| &secured.directory), &options.overridden());
                         let host = Host { bootstrap_servers: &all, certificates, properties, json_log: options.json_log };
-                        let starting = companions.start(&options.companions, host);
+                        let starting = services.start(&options.services, host);
                         tokio::select! {
                             biased;
                             started = starting => if started.is_err() { break started },
@@ -169,7 +169,7 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
                         if let Some(secured) = secured {
                             secured.print_how_to_connect(&all);
                         }
-                        companions.print_ready();
+                        services.print_ready();
                     }
                 }
                 Some(Event::Ended { id, status }) => {
@@ -191,8 +191,8 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
             () = stop.received() => break Ok(()),
         }
     };
-    companions.stop().await;
-    stop_in_turn(running, &mut happened).await;
+    services.stop().await;
+    stop_sequentially(running, &mut happened).await;
     result
 }
 
@@ -207,7 +207,7 @@ fn share_registry(options: &Options, nodes: &[PlannedNode]) -> anyhow::Result<()
 }
 
 /// Stops one node after the other, so that each can hand its partitions on.
-async fn stop_in_turn(mut running: BTreeMap<u16, Pid>, happened: &mut UnboundedReceiver<Event>) {
+async fn stop_sequentially(mut running: BTreeMap<u16, Pid>, happened: &mut UnboundedReceiver<Event>) {
     while let Some((id, pid)) = running.pop_last() {
         let _ = kill_process(pid, Signal::TERM);
         let ends = async {
@@ -220,7 +220,7 @@ async fn stop_in_turn(mut running: BTreeMap<u16, Pid>, happened: &mut UnboundedR
                 }
             }
         };
-        if tokio::time::timeout(STOP_PATIENCE, ends).await.is_err() {
+        if tokio::time::timeout(STOP_TIMEOUT, ends).await.is_err() {
             let _ = kill_process(pid, Signal::KILL);
         }
     }
@@ -231,12 +231,12 @@ async fn stop_in_turn(mut running: BTreeMap<u16, Pid>, happened: &mut UnboundedR
 fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>) -> anyhow::Result<Pid> {
     let program = ottla_wire::internal::process::program().context("cannot find this program")?;
     let mut command = Command::new(program);
-    command.arg("serve").arg("--config").arg(node.properties_file()).arg("--until-stdin-ends").args(options.words_for_nodes());
+    command.arg("serve").arg("--config").arg(node.properties_file()).arg("--until-stdin-ends").args(options.args_for_nodes());
     if let Some(topics) = &options.topics {
         command.arg("--topics").arg(topics);
     }
     command.env(service_states::ON_STDIN, "1");
-    if has_registry(&options.companions) {
+    if has_registry(&options.services) {
         command.env(own_registry::ON_STDIN, "1");
     }
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
@@ -249,7 +249,7 @@ fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>)
         thread::spawn(move || copy_lines(errors, &prefix));
     }
     if let Some(input) = child.stdin.take() {
-        tokio::spawn(tell_of_services(ChildStdin::from_std(input)?));
+        tokio::spawn(send_service_states(ChildStdin::from_std(input)?));
     }
     let (id, events) = (node.id, events.clone());
     thread::spawn(move || follow(id, child, &events));
@@ -258,7 +258,7 @@ fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>)
 
 /// Keeps a node's standard input open for as long as this process lives, and writes the states of the
 /// services to it, and how to reach the registry.
-async fn tell_of_services(mut input: ChildStdin) {
+async fn send_service_states(mut input: ChildStdin) {
     let mut states = service_states::subscribe();
     while states.changed().await.is_ok() {
         let lines = service_report::to_json(&states.borrow_and_update()) + "\n" + &own_registry::line().unwrap_or_default();

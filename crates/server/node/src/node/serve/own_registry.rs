@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 
 use ottla_control_plane::config::schema_validation::URL;
 use ottla_control_plane::schema_validation::registry;
-use ottla_service::companion::Security;
+use ottla_service::colocated::Security;
 use ottla_wire::common::properties;
 
 pub(super) const SERVICE: &str = "schema-registry";

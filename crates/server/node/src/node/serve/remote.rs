@@ -10,9 +10,9 @@ use anyhow::{Context, bail};
 use ottla_log::storage::fs;
 use ottla_object_storage::Bucket;
 use ottla_tiered_storage::{AIVEN_CLASS, RemoteStorage, marker};
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 
-const MARK: &str = "served-with-remote";
+const MARKER_FILE: &str = "served-with-remote";
 const ENABLE: &str = "remote.log.storage.system.enable";
 const CLASS: &str = "remote.log.storage.manager.class.name";
 const URL: &str = "rsm.config.storage.url";
@@ -54,7 +54,7 @@ impl Start<'_> {
                 bail!("--remote would have no effect with this value of {key}: remove one of the two");
             }
         }
-        let mark = self.dir.join(MARK);
+        let mark = self.dir.join(MARKER_FILE);
         if !mark.exists() {
             return Ok(self.url.is_some());
         }
@@ -62,7 +62,7 @@ impl Start<'_> {
         let again = format!("start it with --remote {}", shell_word(before.trim_end()));
         let dir = self.dir.display();
         match self.url {
-            Some(url) if place(url) != place(before.trim_end()) => {
+            Some(url) if without_options(url) != without_options(before.trim_end()) => {
                 bail!("{dir} keeps its records in another store: {again}, or, if the new store has all objects, delete {}", mark.display())
             }
             None if !self.properties.contains_key(ENABLE) => {
@@ -108,7 +108,7 @@ impl Start<'_> {
 
     /// Writes the marker file, or removes it if tiered storage was disabled.
     pub(super) fn note(&self) -> anyhow::Result<()> {
-        let mark = self.dir.join(MARK);
+        let mark = self.dir.join(MARKER_FILE);
         let is_off = self.properties.get(ENABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
         let done = match self.url.map(|url| format!("{url}\n")) {
             Some(text) if !std::fs::read(&mark).is_ok_and(|found| found == text.as_bytes()) => fs::write_atomically(&mark, text.as_bytes()),
@@ -120,6 +120,6 @@ impl Start<'_> {
 }
 
 /// Returns a URL without its options, which may change.
-fn place(url: &str) -> &str {
+fn without_options(url: &str) -> &str {
     url.split('?').next().unwrap_or(url).trim_end_matches('/')
 }

@@ -9,13 +9,13 @@ use anyhow::{Context, anyhow, bail};
 use ottla_control_plane::config::endpoint;
 use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_security::certificates::{Directory, Request};
-use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::properties;
 use tempfile::TempDir;
 use tracing::warn;
 
 use super::command_line::Options;
-use super::stays_secure::{beside, is_marked};
+use super::stays_secure::{certificates_dir, is_marked};
 use crate::net::host_name;
 use crate::node::missing_disk;
 
@@ -38,14 +38,14 @@ impl Secured {
         let temporary = options.temporary_dir()?;
         let path = match options.certificates.as_deref().or(temporary.as_ref().map(TempDir::path)) {
             Some(path) => std::path::absolute(path)?,
-            None => beside(data.first().context("log.dirs is not set")?),
+            None => certificates_dir(data.first().context("log.dirs is not set")?),
         };
         if data.iter().any(|data| path.starts_with(data)) {
             bail!("{} is in the data directory, where only partitions may be: choose another place with --secure DIR", path.display());
         }
         // The node checks this too, but only after the certificates are made.
         if !options.expects_no_data() {
-            missing_disk::check(&data, missing_disk::ON_PURPOSE)?;
+            missing_disk::check(&data, missing_disk::NEW_CLUSTER_HINT)?;
         }
         let directory = update(options, &path, hosts.collect(), &data)?;
         let inter_broker = ("inter.broker.listener.name".to_owned(), options.listener_name().to_owned());

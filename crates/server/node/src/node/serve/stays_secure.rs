@@ -13,21 +13,21 @@ use tracing::warn;
 
 use super::command_line::Options;
 
-const MARK: &str = "served-with-secure";
+const MARKER_FILE: &str = "served-with-secure";
 
 /// Returns `DATA-certificates`, because Kafka refuses a log directory with other directories in it.
-pub(super) fn beside(data: &Path) -> PathBuf {
+pub(super) fn certificates_dir(data: &Path) -> PathBuf {
     data.with_file_name(format!("{}-certificates", data.file_name().unwrap_or_default().display()))
 }
 
 pub(super) fn is_marked(dir: &Path) -> bool {
-    dir.join(MARK).exists()
+    dir.join(MARKER_FILE).exists()
 }
 
 /// Rejects a start that would serve secured data without security. Changes no files.
 pub(super) fn check_node(options: &Options, config: &BrokerConfig) -> anyhow::Result<()> {
     match directories(config).find(|dir| is_marked(dir)) {
-        Some(dir) if would_open(options, config) => bail!(refusal(dir, &certificates_of(dir))),
+        Some(dir) if is_unsecured(options, config) => bail!(refusal(dir, &certificates_of(dir))),
         _ => Ok(()),
     }
 }
@@ -41,14 +41,14 @@ pub(super) fn note_node(
     certificates: Option<&Path>,
 ) -> anyhow::Result<()> {
     let first = std::path::absolute(config.log_dirs.first().unwrap_or(&config.metadata_log_dir))?;
-    if would_open(options, config) && !config.has_secured_listener() {
+    if is_unsecured(options, config) && !config.has_secured_listener() {
         let mut registered = image.cluster.broker(config.node_id).into_iter().flat_map(|broker| &broker.listeners);
         let was_secured = registered.any(|listener| listener.security_protocol == SecurityProtocol::SaslSsl.code());
         // A properties file may change a node's security, unless `--secure` has evidently set it.
-        match (was_secured, beside(&first).exists()) {
+        match (was_secured, certificates_dir(&first).exists()) {
             (true, true) => bail!(refusal(&first, "")),
             (true, false) if !options.has_file() => bail!(refusal(&first, " DIR or its properties file")),
-            (false, true) => warn!("{} exists, but without --secure this node lets everybody in", beside(&first).display()),
+            (false, true) => warn!("{} exists, but without --secure this node lets everybody in", certificates_dir(&first).display()),
             _ => {}
         }
     }
@@ -69,7 +69,7 @@ pub(super) fn check_cluster_node(options: &Options, cluster: &Path, data: &Path,
 
 /// Marks `dir` if the node runs with `certificates`, and removes the mark for `--insecure`.
 pub(super) fn note(options: &Options, dir: &Path, certificates: Option<&Path>) -> anyhow::Result<()> {
-    let mark = dir.join(MARK);
+    let mark = dir.join(MARKER_FILE);
     let done = match certificates.map(|path| format!("{}\n", path.display())) {
         Some(text) if !std::fs::read(&mark).is_ok_and(|found| found == text.as_bytes()) => fs::write_atomically(&mark, text.as_bytes()),
         None if options.insecure && mark.exists() => fs::remove_file(&mark),
@@ -79,7 +79,7 @@ pub(super) fn note(options: &Options, dir: &Path, certificates: Option<&Path>) -
 }
 
 /// Returns whether the node would be unsecured. Equivalent custom properties count as `--secure`.
-fn would_open(options: &Options, config: &BrokerConfig) -> bool {
+fn is_unsecured(options: &Options, config: &BrokerConfig) -> bool {
     let needs_login = config.broker_listeners().all(|endpoint| endpoint.security_protocol.uses_sasl());
     let is_secured = config.has_secured_listener() && (config.authorizer.is_some() || needs_login);
     !options.secure && !options.insecure && !is_secured
@@ -91,7 +91,7 @@ fn directories(config: &BrokerConfig) -> impl Iterator<Item = &PathBuf> {
 
 /// Returns the argument that `--secure` needs, with a space in front.
 fn certificates_of(dir: &Path) -> String {
-    std::fs::read_to_string(dir.join(MARK)).map(|path| format!(" {}", path.trim_end())).unwrap_or_default()
+    std::fs::read_to_string(dir.join(MARKER_FILE)).map(|path| format!(" {}", path.trim_end())).unwrap_or_default()
 }
 
 fn refusal(dir: &Path, argument: &str) -> String {

@@ -68,7 +68,7 @@ fn no_empty_log_replaces_one_on_a_disk_that_cannot_be_opened() {
 }
 
 #[test]
-fn new_replicas_are_created_beside_a_disk_that_cannot_be_opened() {
+fn new_replicas_are_created_while_another_disk_is_offline() {
     let disks = Disks::with_records();
     disks.set_broken(true);
     let again = Uuid::from_u128(2000);

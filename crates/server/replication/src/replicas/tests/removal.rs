@@ -41,14 +41,14 @@ fn is_kept_after(history: &[MetadataRecord]) -> [bool; 2] {
 }
 
 #[test]
-fn a_replica_that_has_missed_a_doubtful_election_is_set_aside() {
+fn a_replica_that_missed_a_possibly_unclean_election_is_quarantined() {
     assert_eq!(is_kept_after(&[unclean_election(), removal()]), [true; 2]);
     assert_eq!(is_kept_after(&[election(-1, &[2]), election(2, &[2]), removal()]), [true; 2], "a leader that may have lost its tail");
     assert_eq!(is_kept_after(&[adding(BROKER), removal()]), [true; 2], "a cancellation that drops the whole ISR");
 }
 
 #[test]
-fn an_election_that_a_snapshot_hides_is_doubtful() {
+fn an_election_hidden_by_a_snapshot_counts_as_possibly_unclean() {
     assert!(is_kept(|it| {
         let mut skipped = MetadataDelta::new(Arc::clone(&it.image));
         [unclean_election(), removal()].iter().for_each(|record| skipped.replay(record).expect("a valid record"));
@@ -58,7 +58,7 @@ fn an_election_that_a_snapshot_hides_is_doubtful() {
 }
 
 #[test]
-fn a_replica_that_is_offline_on_a_sound_disk_is_set_aside_too() {
+fn an_offline_replica_on_a_healthy_disk_is_quarantined() {
     assert!(is_kept(|it| {
         it.replicas.partition("t", 0).expect("the partition").set_offline();
         it.publish(&[unclean_election(), removal()]);

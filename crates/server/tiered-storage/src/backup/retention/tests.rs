@@ -13,16 +13,16 @@ fn properties(text: &str) -> Properties {
 }
 
 /// An old cluster whose brokers have the ids from 1 on, and the topic `t` with records.
-struct Old {
+struct OldCluster {
     backup: Backup,
     image: MetadataImage,
     partition: RestoredPartition,
 }
 
-impl Old {
+impl OldCluster {
     /// Each broker has its properties, or `None` if its backup lacks them. `dynamic` has `t`, a broker's
     /// id or an empty text, and the configs of that resource.
-    fn new(brokers: &[Option<&str>], dynamic: &[(&str, &str)]) -> Old {
+    fn new(brokers: &[Option<&str>], dynamic: &[(&str, &str)]) -> OldCluster {
         let mut delta = MetadataDelta::new(Arc::default());
         for (name, configs) in dynamic {
             let resource = if *name == "t" {
@@ -41,7 +41,7 @@ impl Old {
         }
         let (cluster_id, metadata) = (String::new(), Metadata::default());
         let backup = Backup { cluster_id, metadata, positions: BTreeMap::new(), configs, is_final: false, warnings: Vec::new() };
-        Old { backup, image, partition: RestoredPartition { topic: "t".to_owned(), end_offset: 1, ..Default::default() } }
+        OldCluster { backup, image, partition: RestoredPartition { topic: "t".to_owned(), end_offset: 1, ..Default::default() } }
     }
 
     fn restore(&self, new_brokers: &[i32], has_properties: bool) -> Restored {
@@ -69,7 +69,7 @@ fn each_setting_is_a_broker_config_whose_safest_value_is_valid() {
 fn defaults_and_original_properties_change_nothing() {
     let tuned = "log.retention.minutes=20000 log.cleanup.policy=delete,compact log.local.retention.ms=5 log.cleaner.enable=false";
     for (own, has_properties) in [("", false), ("", true), ("log.retention.hours=168", false), (tuned, true)] {
-        let restored = Old::new(&[Some(own), Some(own)], &[]).restore(&[1, 2], has_properties);
+        let restored = OldCluster::new(&[Some(own), Some(own)], &[]).restore(&[1, 2], has_properties);
         assert_eq!((added(&restored), &restored.warnings), (String::new(), &Vec::new()), "{own}");
         assert_eq!(restored.retention.missing_in(&properties(own)), [""; 0], "{own}");
     }
@@ -87,7 +87,7 @@ fn a_value_that_keeps_more_is_set_or_required() {
         ("log.message.timestamp.type=LogAppendTime", "log.message.timestamp.type=LogAppendTime"),
         ("remote.log.deleted.topic.retention.ms=86400001", "remote.log.deleted.topic.retention.ms=86400001"),
     ] {
-        let old = Old::new(&[Some(own)], &[]);
+        let old = OldCluster::new(&[Some(own)], &[]);
         let (alone, configured) = (old.restore(&[1], false), old.restore(&[1], true));
         assert_eq!((added(&alone), alone.retention.missing_in(&Properties::new())), (format!("/{stored}"), Vec::new()));
         assert_eq!((added(&configured), configured.retention.missing_in(&Properties::new())), (String::new(), vec![stored.to_owned()]));
@@ -96,41 +96,41 @@ fn a_value_that_keeps_more_is_set_or_required() {
 }
 
 #[test]
-fn a_static_config_is_left_to_the_start() {
-    let restored = Old::new(&[Some("offsets.retention.minutes=99999 log.cleaner.enable=FALSE")], &[]).restore(&[1], false);
+fn a_static_config_must_be_set_at_startup() {
+    let restored = OldCluster::new(&[Some("offsets.retention.minutes=99999 log.cleaner.enable=FALSE")], &[]).restore(&[1], false);
     assert_eq!(added(&restored), "");
     assert_eq!(restored.retention.missing_in(&Properties::new()), ["log.cleaner.enable=false", "offsets.retention.minutes=99999"]);
     assert!(restored.warnings[0].contains("at every start"), "{:?}", restored.warnings);
 }
 
 #[test]
-fn a_lower_limit_is_only_named_unless_it_is_local() {
-    let restored = Old::new(&[Some("log.retention.hours=1 log.retention.bytes=9 log.local.retention.ms=5")], &[]).restore(&[1], false);
+fn a_lower_limit_is_only_reported_unless_it_is_local() {
+    let restored = OldCluster::new(&[Some("log.retention.hours=1 log.retention.bytes=9 log.local.retention.ms=5")], &[]).restore(&[1], false);
     assert_eq!(added(&restored), "/log.local.retention.ms=5");
     assert!(restored.warnings[1].contains("had log.retention.ms=3600000 log.retention.bytes=9;"), "{:?}", restored.warnings);
 }
 
 #[test]
 fn properties_that_delete_more_than_the_defaults_are_found() {
-    let retention = Old::new(&[Some("")], &[]).restore(&[1], true).retention;
+    let retention = OldCluster::new(&[Some("")], &[]).restore(&[1], true).retention;
     let new = properties("log.retention.hours=1 log.retention.bytes=9 log.cleanup.policy=compact,delete log.local.retention.ms=5");
     assert_eq!(retention.missing_in(&new), ["log.retention.ms=604800000", "log.retention.bytes=-1", "log.cleanup.policy=delete"]);
 }
 
 #[test]
-fn of_brokers_that_differ_the_one_that_keeps_most_counts() {
+fn the_longest_retention_among_brokers_wins() {
     let brokers = [Some("log.retention.hours=1 log.cleanup.policy=compact log.local.retention.ms=5"), Some("log.retention.hours=200")];
-    assert_eq!(added(&Old::new(&brokers, &[]).restore(&[1, 2], false)), "/log.retention.ms=720000000 /log.cleanup.policy=");
-    let old = Old::new(&[Some("log.retention.hours=-1"), Some("")], &[("2", "log.retention.ms=5")]);
+    assert_eq!(added(&OldCluster::new(&brokers, &[]).restore(&[1, 2], false)), "/log.retention.ms=720000000 /log.cleanup.policy=");
+    let old = OldCluster::new(&[Some("log.retention.hours=-1"), Some("")], &[("2", "log.retention.ms=5")]);
     assert_eq!(added(&old.restore(&[1, 2], false)), "2/log.retention.ms=-1 /log.retention.ms=-1");
 }
 
 #[test]
 fn a_dynamic_config_hides_the_properties_and_outlasts_its_broker() {
-    let hidden = Old::new(&[Some("log.retention.hours=-1")], &[("", "log.retention.ms=5")]).restore(&[1], true);
+    let hidden = OldCluster::new(&[Some("log.retention.hours=-1")], &[("", "log.retention.ms=5")]).restore(&[1], true);
     assert_eq!((added(&hidden), hidden.retention.missing_in(&Properties::new())), (String::new(), Vec::new()));
     for value in ["-1", "${file:/retention:ms}"] {
-        let old = Old::new(&[Some("")], &[("1", &format!("log.retention.ms={value}"))]);
+        let old = OldCluster::new(&[Some("")], &[("1", &format!("log.retention.ms={value}"))]);
         assert_eq!(
             (added(&old.restore(&[1], false)), added(&old.restore(&[7], false))),
             (String::new(), "/log.retention.ms=-1".to_owned())
@@ -149,7 +149,7 @@ fn an_unknown_value_protects_only_the_records_that_depend_on_it() {
         (("t", ""), true, format!("{unlimited} /log.cleanup.policy=compact {lag}")),
     ] {
         for has_properties in [false, true] {
-            let mut old = Old::new(&[None], &[dynamic]);
+            let mut old = OldCluster::new(&[None], &[dynamic]);
             old.partition.index = is_compacted.then(Index::default);
             let restored = old.restore(&[1], has_properties);
             assert_eq!(added(&restored), expected, "{dynamic:?}");
@@ -160,21 +160,21 @@ fn an_unknown_value_protects_only_the_records_that_depend_on_it() {
 
 #[test]
 fn one_broker_of_an_earlier_release_makes_the_value_unknown() {
-    let restored = Old::new(&[Some(""), None], &[]).restore(&[1, 2], true);
+    let restored = OldCluster::new(&[Some(""), None], &[]).restore(&[1, 2], true);
     assert_eq!(added(&restored), "/log.retention.ms=-1 /log.retention.bytes=-1");
     assert!(restored.warnings[0].contains("of broker 2,"), "{:?}", restored.warnings);
 }
 
 #[test]
 fn a_deleted_topic_is_protected_too() {
-    let mut old = Old::new(&[None], &[("t", "retention.ms=5 retention.bytes=5")]);
+    let mut old = OldCluster::new(&[None], &[("t", "retention.ms=5 retention.bytes=5")]);
     old.backup.metadata.deleted.push(DeletedTopic { deleted_ms: 1, kept_until_ms: 90_000_001, ..Default::default() });
     assert_eq!(added(&old.restore(&[1], false)), format!("/log.retention.ms=-1 /log.retention.bytes=-1 /{DELETED_TOPICS}=90000000"));
 }
 
 #[test]
 fn a_restored_cluster_that_never_ran_passes_its_requirements_on() {
-    let mut old = Old::new(&[Some("log.retention.hours=-1")], &[]);
+    let mut old = OldCluster::new(&[Some("log.retention.hours=-1")], &[]);
     old.backup.configs = [(NO_BROKER, old.restore(&[1], true).retention.required)].into();
     let again = old.restore(&[1], false);
     assert_eq!((added(&again).as_str(), again.warnings.len()), ("/log.retention.ms=-1", 1));

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-use super::model::{Absence, Datum, Dialect, Field, SECONDS_PER_DAY, SYMBOLS, Type, range_of};
+use super::model::{NullEncoding, Datum, Dialect, Field, SECONDS_PER_DAY, SYMBOLS, Type, range_of};
 use super::schemas::json_type;
 
 /// The prefix of all field names, used to check that an error names a field.
@@ -71,7 +71,7 @@ impl Generator {
         let is_left_out = self.one_in(5);
         let ty = match self.dialect {
             Dialect::Proto2 | Dialect::Proto3 => self.protobuf_field(depth),
-            Dialect::Json if is_left_out => Type::Optional(self.branch(depth).into(), Absence::LeftOut),
+            Dialect::Json if is_left_out => Type::Optional(self.branch(depth).into(), NullEncoding::LeftOut),
             Dialect::Avro | Dialect::Json => self.any_type(depth),
         };
         Field { name: self.name(FIELD_PREFIX), default: self.default(&ty), ty }
@@ -79,9 +79,9 @@ impl Generator {
 
     fn default(&mut self, ty: &Type) -> Option<Datum> {
         let ty = match (self.dialect, ty) {
-            (Dialect::Avro, Type::Optional(_, Absence::NullFirst)) => return self.one_in(2).then_some(Datum::Null),
+            (Dialect::Avro, Type::Optional(_, NullEncoding::NullFirst)) => return self.one_in(2).then_some(Datum::Null),
             (Dialect::Avro, Type::Optional(inner, _)) => inner,
-            (Dialect::Json, Type::Optional(inner, Absence::NullFirst | Absence::NullLast)) => inner,
+            (Dialect::Json, Type::Optional(inner, NullEncoding::NullFirst | NullEncoding::NullLast)) => inner,
             (Dialect::Proto2, Type::Optional(inner, _)) if matches!(**inner, Type::Boolean | Type::Integer(_) | Type::Enum(_)) => inner,
             (Dialect::Proto2 | Dialect::Proto3, _) => return None,
             _ => ty,
@@ -94,13 +94,13 @@ impl Generator {
     /// Returns a type of Avro or of JSON Schema.
     fn any_type(&mut self, depth: usize) -> Type {
         let ty = if self.one_in(5) { self.union(depth) } else { self.branch(depth) };
-        if self.one_in(3) { Type::Optional(ty.into(), self.pick(&[Absence::NullFirst, Absence::NullLast])) } else { ty }
+        if self.one_in(3) { Type::Optional(ty.into(), self.pick(&[NullEncoding::NullFirst, NullEncoding::NullLast])) } else { ty }
     }
 
     fn protobuf_field(&mut self, depth: usize) -> Type {
         let ty = self.branch(depth);
         match self.draw(0..8) {
-            0 => Type::Optional(self.union(depth).into(), Absence::LeftOut),
+            0 => Type::Optional(self.union(depth).into(), NullEncoding::LeftOut),
             1 | 2 => Type::Array(ty.into()),
             3 => {
                 let integer = Type::Integer(self.pick(&INTEGERS));
@@ -108,7 +108,7 @@ impl Generator {
                 Type::Map(if self.one_in(3) { other } else { Type::Text }.into(), ty.into())
             }
             4..7 if ty.is_scalar_in_protobuf() => ty,
-            _ => Type::Optional(ty.into(), Absence::LeftOut),
+            _ => Type::Optional(ty.into(), NullEncoding::LeftOut),
         }
     }
 

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use self::generator::{FIELD_PREFIX, Generator};
 use self::model::{Case, Datum, Dialect};
-use self::parts::{Miss, Parts};
+use self::parts::{Discrepancy, Parts};
 
 const VALUES_PER_SCHEMA: usize = 8;
 
@@ -35,15 +35,15 @@ struct Results {
 
 impl Results {
     /// Records one implementation's outcome, and returns its value on success.
-    fn judge<T>(&mut self, part: &str, outcome: Result<T, Miss>, describe: impl Fn() -> String) -> Option<T> {
+    fn judge<T>(&mut self, part: &str, outcome: Result<T, Discrepancy>, describe: impl Fn() -> String) -> Option<T> {
         let tally = self.tallies.entry(part.to_owned()).or_default();
         tally.attempts += 1;
         let (fault, detail) = match outcome {
             Ok(result) => return Some(result),
-            Err(Miss::Changed(found)) => ("changes a value", found),
-            Err(Miss::Failed(message)) => ("fails", message),
-            Err(Miss::Refused(message)) if !message.to_lowercase().contains(FIELD_PREFIX) => ("names no field", message),
-            Err(Miss::Refused(_) | Miss::CannotState) => {
+            Err(Discrepancy::Changed(found)) => ("changes a value", found),
+            Err(Discrepancy::Failed(message)) => ("fails", message),
+            Err(Discrepancy::Refused(message)) if !message.to_lowercase().contains(FIELD_PREFIX) => ("names no field", message),
+            Err(Discrepancy::Refused(_) | Discrepancy::Unrepresentable) => {
                 tally.refusals += 1;
                 return None;
             }

@@ -75,7 +75,7 @@ pub(super) enum Type {
     },
     /// A message of `google.protobuf` around one value.
     Wrapper(&'static str, Box<Type>),
-    Optional(Box<Type>, Absence),
+    Optional(Box<Type>, NullEncoding),
     Array(Box<Type>),
     Map(Box<Type>, Box<Type>),
     Record(String, Vec<Field>),
@@ -84,7 +84,7 @@ pub(super) enum Type {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Absence {
+pub(super) enum NullEncoding {
     NullFirst,
     NullLast,
     LeftOut,

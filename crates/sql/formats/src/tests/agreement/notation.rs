@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::json::Json;
-use super::model::{Absence, Datum, Dialect, Field, SECONDS_PER_DAY, SYMBOLS, Type, as_message, calendar_day, clock_time, decimal_bytes};
+use super::model::{NullEncoding, Datum, Dialect, Field, SECONDS_PER_DAY, SYMBOLS, Type, as_message, calendar_day, clock_time, decimal_bytes};
 
 #[derive(Clone, Copy)]
 pub(super) struct Notation {
@@ -62,7 +62,7 @@ impl Notation {
     /// Returns `None` for a field that is left out.
     fn member(self, field: &Field, datum: &Datum) -> Option<(String, Json)> {
         let name = |field: &Field| if self.dialect.is_protobuf() { field.name.replace('_', "") } else { field.name.clone() };
-        let Type::Optional(inner, Absence::LeftOut) = &field.ty else {
+        let Type::Optional(inner, NullEncoding::LeftOut) = &field.ty else {
             let takes_default = self.is_input && self.dialect == Dialect::Avro && field.default.as_ref() == Some(datum);
             return (!takes_default).then(|| (name(field), self.json(&field.ty, datum)));
         };

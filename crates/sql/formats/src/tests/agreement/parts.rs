@@ -11,9 +11,9 @@ use super::notation::Notation;
 use super::serializers::{AvroEncoding, AvroResolution, Prost};
 use super::typed::{Connect, Sql};
 
-pub(super) enum Miss {
+pub(super) enum Discrepancy {
     /// The implementation cannot represent the value as input.
-    CannotState,
+    Unrepresentable,
     /// Rejected by an implementation that supports only some of the format's values.
     Refused(String),
     /// Rejected by an implementation that should support all values.
@@ -22,23 +22,23 @@ pub(super) enum Miss {
     Changed(String),
 }
 
-impl Miss {
-    pub(super) fn refused(error: impl ToString) -> Miss {
-        Miss::Refused(error.to_string())
+impl Discrepancy {
+    pub(super) fn refused(error: impl ToString) -> Discrepancy {
+        Discrepancy::Refused(error.to_string())
     }
 
-    pub(super) fn failed(error: impl ToString) -> Miss {
-        Miss::Failed(error.to_string())
+    pub(super) fn failed(error: impl ToString) -> Discrepancy {
+        Discrepancy::Failed(error.to_string())
     }
 }
 
 /// Writes a record's payload, which follows the schema id.
 pub(super) trait Writer {
-    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss>;
+    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy>;
 }
 
 pub(super) trait Reader {
-    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Miss>;
+    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy>;
 }
 
 #[derive(Default)]
@@ -99,31 +99,31 @@ impl Tools {
         Notation { dialect: case.dialect, is_plain: self.is_plain, is_input }.json(&case.root, datum)
     }
 
-    fn encode(&self, json: &str) -> Result<Vec<u8>, Miss> {
+    fn encode(&self, json: &str) -> Result<Vec<u8>, Discrepancy> {
         let mut bytes = Vec::new();
-        self.codec.encode(json, &mut bytes).map_err(|error| Miss::Failed(format!("{error}, for {json}")))?;
+        self.codec.encode(json, &mut bytes).map_err(|error| Discrepancy::Failed(format!("{error}, for {json}")))?;
         Ok(bytes)
     }
 
-    fn decode(&self, case: &Case, bytes: &[u8]) -> Result<String, Miss> {
+    fn decode(&self, case: &Case, bytes: &[u8]) -> Result<String, Discrepancy> {
         let mut json = Vec::new();
-        self.codec.decode(message_path(case), bytes, &mut json).map_err(Miss::failed)?;
-        String::from_utf8(json).map_err(Miss::failed)
+        self.codec.decode(message_path(case), bytes, &mut json).map_err(Discrepancy::failed)?;
+        String::from_utf8(json).map_err(Discrepancy::failed)
     }
 }
 
 impl Writer for Tools {
-    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
+    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
         self.encode(&self.json(case, datum, true).to_string())
     }
 }
 
 impl Reader for Tools {
-    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Miss> {
+    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy> {
         let (text, expected) = (self.decode(case, bytes)?, self.json(case, expected, false));
         let mut rest = text.as_str();
         let is_same = Json::parse(&mut rest).is_some_and(|found| expected.matches(&found)) && rest.is_empty();
-        if is_same { Ok(()) } else { Err(Miss::Changed(format!("{text}, and not {expected}"))) }
+        if is_same { Ok(()) } else { Err(Discrepancy::Changed(format!("{text}, and not {expected}"))) }
     }
 }
 
@@ -131,7 +131,7 @@ impl Reader for Tools {
 struct Pipe(Rc<Tools>);
 
 impl Writer for Pipe {
-    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
+    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
         self.0.encode(&self.0.decode(case, &self.0.write(case, datum)?)?)
     }
 }
@@ -140,7 +140,7 @@ impl Writer for Pipe {
 struct Broker(Box<dyn Codec>);
 
 impl Reader for Broker {
-    fn read(&self, case: &Case, bytes: &[u8], _: &Datum) -> Result<(), Miss> {
-        self.0.validate(message_path(case), bytes, &mut Vec::new()).map_err(Miss::failed)
+    fn read(&self, case: &Case, bytes: &[u8], _: &Datum) -> Result<(), Discrepancy> {
+        self.0.validate(message_path(case), bytes, &mut Vec::new()).map_err(Discrepancy::failed)
     }
 }

@@ -1,6 +1,6 @@
 //! Writes a type as the text of a schema.
 
-use super::model::{Absence, Datum, Dialect, Field, SYMBOLS, Type};
+use super::model::{NullEncoding, Datum, Dialect, Field, SYMBOLS, Type};
 use super::notation::Notation;
 
 /// The files that a generated schema may import, and one type of each.
@@ -32,7 +32,7 @@ fn symbols() -> String {
 /// Returns the branches of a union or of an optional type in their order. `None` stands for null.
 pub(super) fn branches(ty: &Type) -> Vec<Option<&Type>> {
     match ty {
-        Type::Optional(inner, Absence::NullFirst) => [vec![None], branches(inner)].concat(),
+        Type::Optional(inner, NullEncoding::NullFirst) => [vec![None], branches(inner)].concat(),
         Type::Optional(inner, _) => [branches(inner), vec![None]].concat(),
         Type::Union(members) => members.iter().map(|member| Some(&member.ty)).collect(),
         _ => vec![Some(ty)],
@@ -90,7 +90,7 @@ pub(super) fn json_type(ty: &Type) -> &'static str {
 fn json_schema(ty: &Type) -> String {
     let logical = |name: &str, base: &str| format!(r#","title":"org.apache.kafka.connect.data.{name}","connect.type":"{base}""#);
     let details = match ty {
-        Type::Optional(inner, Absence::LeftOut) => return json_schema(inner),
+        Type::Optional(inner, NullEncoding::LeftOut) => return json_schema(inner),
         Type::Optional(..) | Type::Union(_) => {
             let branch = |branch: Option<&Type>| format!("{{{}}}", branch.map_or(r#""type":"null""#.to_owned(), json_schema));
             return format!(r#""oneOf":[{}]"#, joined(branches(ty).into_iter().map(branch)));
@@ -107,7 +107,7 @@ fn json_schema(ty: &Type) -> String {
         Type::Map(_, values) => format!(r#","additionalProperties":{{{}}}"#, json_schema(values)),
         Type::Record(_, fields) => {
             let property = |it: &Field| format!(r#""{}":{{{}{}}}"#, it.name, json_schema(&it.ty), default_member(Dialect::Json, it));
-            let required = fields.iter().filter(|field| !matches!(field.ty, Type::Optional(_, Absence::LeftOut)));
+            let required = fields.iter().filter(|field| !matches!(field.ty, Type::Optional(_, NullEncoding::LeftOut)));
             let required = joined(required.map(|field| format!("{:?}", field.name)));
             format!(r#","properties":{{{}}},"required":[{required}]"#, joined(fields.iter().map(property)))
         }

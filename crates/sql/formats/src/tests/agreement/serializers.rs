@@ -12,14 +12,14 @@ use ottla_serdes::prost_reflect::prost_types::FileDescriptorProto;
 use ottla_serdes::prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, Value};
 
 use super::model::{Case, Datum, SYMBOLS, Type, as_message, decimal_bytes};
-use super::parts::{Miss, Reader, Writer};
+use super::parts::{Discrepancy, Reader, Writer};
 use super::schemas::branches;
 
 /// Writes each block with its size, which the specification allows and no part of ottla does.
 pub(super) struct AvroEncoding;
 
 impl Writer for AvroEncoding {
-    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
+    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
         Ok(avro(&case.root, datum, true))
     }
 }
@@ -28,15 +28,15 @@ impl Writer for AvroEncoding {
 pub(super) struct AvroResolution;
 
 impl Writer for AvroResolution {
-    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
-        resolve_avro(&case.text, &case.text, &avro(&case.root, datum, false)).map_err(Miss::failed)
+    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
+        resolve_avro(&case.text, &case.text, &avro(&case.root, datum, false)).map_err(Discrepancy::failed)
     }
 }
 
 impl Reader for AvroResolution {
-    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Miss> {
-        let found = resolve_avro(&case.text, &case.text, bytes).map_err(Miss::failed)?;
-        if found == avro(&case.root, expected, false) { Ok(()) } else { Err(Miss::Changed(found.escape_ascii().to_string())) }
+    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy> {
+        let found = resolve_avro(&case.text, &case.text, bytes).map_err(Discrepancy::failed)?;
+        if found == avro(&case.root, expected, false) { Ok(()) } else { Err(Discrepancy::Changed(found.escape_ascii().to_string())) }
     }
 }
 
@@ -131,19 +131,19 @@ impl Prost {
 }
 
 impl Writer for Prost {
-    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
+    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
         // The library treats -0.0 as a default and omits it.
         if format!("{datum:?}").contains("Real(-0.0)") {
-            return Err(Miss::CannotState);
+            return Err(Discrepancy::Unrepresentable);
         }
         Ok(self.value(case, datum).as_message().unwrap().encode_to_vec())
     }
 }
 
 impl Reader for Prost {
-    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Miss> {
-        let found = Value::Message(DynamicMessage::decode(self.0.clone(), bytes).map_err(Miss::failed)?);
-        if is_same(&found, &self.value(case, expected)) { Ok(()) } else { Err(Miss::Changed("another message".to_owned())) }
+    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy> {
+        let found = Value::Message(DynamicMessage::decode(self.0.clone(), bytes).map_err(Discrepancy::failed)?);
+        if is_same(&found, &self.value(case, expected)) { Ok(()) } else { Err(Discrepancy::Changed("another message".to_owned())) }
     }
 }
 

@@ -6,20 +6,20 @@ use std::sync::Arc;
 
 use bigdecimal::BigDecimal;
 use bytes::Bytes;
-use ottla_data::registry::{Options, Plan, plan};
+use ottla_data::registry::{Options, ValueCodec, plan};
 use ottla_data::{SchemaRef, Struct, Type as ConnectType, Value as ConnectValue};
 use ottla_schema::{Schema, Strictness};
 use ottla_sql_language::Value;
 
 use super::model::{Case, Datum, Dialect, Type, range_of};
-use super::parts::{Miss, Reader, Writer, message_path};
+use super::parts::{Discrepancy, Reader, Writer, message_path};
 use crate::tests::registered::text;
 use crate::{Format, FormatSpec, MemoryRegistry, Part, SchemaRegistry, Serde, infer, property};
 
 const SCHEMA_ID: u8 = 7;
 
 pub(super) struct Connect {
-    plan: Box<dyn Plan>,
+    plan: Box<dyn ValueCodec>,
     /// A plan warns only once of each field, so the warnings are kept.
     warnings: RefCell<String>,
 }
@@ -41,17 +41,17 @@ impl Connect {
 }
 
 impl Writer for Connect {
-    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
+    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
         let mut bytes = Vec::new();
-        self.plan.write(&self.value(case, datum).ok_or(Miss::CannotState)?, &mut bytes, &|_| ()).map_err(Miss::refused)?;
+        self.plan.write(&self.value(case, datum).ok_or(Discrepancy::Unrepresentable)?, &mut bytes, &|_| ()).map_err(Discrepancy::refused)?;
         Ok(bytes)
     }
 }
 
 impl Reader for Connect {
-    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Miss> {
+    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy> {
         let found = self.plan.read(Bytes::copy_from_slice(bytes), &|text| self.warnings.borrow_mut().push_str(text));
-        compare(sql_value(&found.map_err(Miss::refused)?.value), self.row(case, expected), &self.warnings.borrow())
+        compare(sql_value(&found.map_err(Discrepancy::refused)?.value), self.row(case, expected), &self.warnings.borrow())
     }
 }
 
@@ -87,16 +87,16 @@ impl Sql {
 }
 
 impl Writer for Sql {
-    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Miss> {
-        let Some(Value::Struct(row)) = self.connect.row(case, datum) else { return Err(Miss::CannotState) };
-        let bytes = self.serde.to_bytes("t", &row).map_err(Miss::refused)?.unwrap();
+    fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
+        let Some(Value::Struct(row)) = self.connect.row(case, datum) else { return Err(Discrepancy::Unrepresentable) };
+        let bytes = self.serde.to_bytes("t", &row).map_err(Discrepancy::refused)?.unwrap();
         Ok(bytes.strip_prefix(&self.prefix[..]).unwrap().to_vec())
     }
 }
 
 impl Reader for Sql {
-    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Miss> {
-        let found = self.serde.read("t", &[&self.prefix[..], bytes].concat()).map_err(Miss::refused)?;
+    fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy> {
+        let found = self.serde.read("t", &[&self.prefix[..], bytes].concat()).map_err(Discrepancy::refused)?;
         self.warnings.borrow_mut().extend(self.registry.notices());
         compare(Value::structure(found.unwrap()), self.connect.row(case, expected), &self.warnings.borrow())
     }
@@ -105,11 +105,11 @@ impl Reader for Sql {
 /// SQL's values are equal only with the same sign of a zero and the same scale of a decimal.
 ///
 /// A warning counts as a rejection only if the type system cannot hold the value.
-fn compare(found: Value, expected: Option<Value>, warnings: &str) -> Result<(), Miss> {
+fn compare(found: Value, expected: Option<Value>, warnings: &str) -> Result<(), Discrepancy> {
     match expected {
         Some(expected) if expected == found => Ok(()),
-        None if !warnings.is_empty() => Err(Miss::refused(warnings)),
-        _ => Err(Miss::Changed(format!("{found:?}"))),
+        None if !warnings.is_empty() => Err(Discrepancy::refused(warnings)),
+        _ => Err(Discrepancy::Changed(format!("{found:?}"))),
     }
 }
 

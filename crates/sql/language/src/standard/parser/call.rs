@@ -6,7 +6,7 @@ use super::over::over;
 use super::query::order_by;
 use super::words::unit;
 use crate::ast::Identifier;
-use crate::error::{Place, SqlResult};
+use crate::error::{Span, SqlResult};
 use crate::lexer::TokenKind;
 use crate::parser::{Parser, first_repeated, is_at_lambda};
 use crate::standard::ast::{Call, Expr, ExprKind};
@@ -30,7 +30,7 @@ const TAKE_A_UNIT: [(&str, usize); 13] = [
     ("DATE_TRUNC", 2),
 ];
 
-pub(super) fn call(parser: &mut Parser<'_>, start: Place) -> Parsed {
+pub(super) fn call(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let name = parser.identifier()?.name.to_ascii_uppercase();
     if name == "ARRAY" && parser.is_at_subquery() {
         return Err(unsupported(start, "ARRAY before a subquery", "Write (SELECT ARRAY_AGG(value) FROM ...)."));
@@ -98,7 +98,7 @@ fn trim(parser: &mut Parser<'_>) -> Rewritten {
     Ok((name, arguments))
 }
 
-fn ordinary_call(parser: &mut Parser<'_>, mut call: Box<Call>, start: Place) -> Parsed {
+fn ordinary_call(parser: &mut Parser<'_>, mut call: Box<Call>, start: Span) -> Parsed {
     if !parser.eat_all(&["*", ")"]) && !parser.eat(")") {
         arguments(parser, &mut call)?;
     }

@@ -1,6 +1,6 @@
 //! Syntax errors of ad-hoc queries: what was expected, what was found, and the likely cause.
 
-use crate::error::{Place, SqlError};
+use crate::error::{Span, SqlError};
 use crate::lexer::{Token, TokenKind, lookalike};
 use crate::name::quoted;
 use crate::parser::{MAX_DEPTH, Parser, distance};
@@ -96,29 +96,29 @@ pub(super) fn unexpected_because(parser: &Parser<'_>, what: &str, cause: &str) -
     SqlError::new(message.trim_end()).at(token.place)
 }
 
-pub(super) fn unsupported(place: Place, name: &str, cure: &str) -> SqlError {
-    invalid(place, &format!("{name} is not supported. {cure}"))
+pub(super) fn unsupported(place: Span, name: &str, suggested_fix: &str) -> SqlError {
+    invalid(place, &format!("{name} is not supported. {suggested_fix}"))
 }
 
 /// Returns the error for a construct that parses but is invalid.
-pub(super) fn invalid(place: Place, problem: &str) -> SqlError {
+pub(super) fn invalid(place: Span, problem: &str) -> SqlError {
     SqlError::new(format!("{}: {}", line_and_column(place), problem.replace(char::is_control, " "))).at(place)
 }
 
-pub(super) fn too_deep(place: Place) -> SqlError {
+pub(super) fn too_deep(place: Span) -> SqlError {
     let levels = "each operator of a chain such as a + b + c, each join and each UNION is one";
     invalid(place, &format!("Statement is too large to parse. A query may have {MAX_DEPTH} levels, and {levels}."))
 }
 
-fn line_and_column(place: Place) -> String {
+fn line_and_column(place: Span) -> String {
     format!("line {}:{}", place.line, place.column)
 }
 
 fn odd_character(parser: &Parser<'_>) -> Option<String> {
     // The character can make a keyword before it unrecognizable, as in GROUP BY.
     parser.tokens[parser.position..].iter().take(3).find_map(|token| {
-        let (what, cure) = lookalike(token)?;
-        Some(format!("The character at {} is {what}. {cure}", line_and_column(token.place)))
+        let (what, suggested_fix) = lookalike(token)?;
+        Some(format!("The character at {} is {what}. {suggested_fix}", line_and_column(token.place)))
     })
 }
 
@@ -132,12 +132,12 @@ fn unclosed_quote(parser: &Parser<'_>) -> Option<String> {
 }
 
 fn foreign_syntax(parser: &Parser<'_>) -> Option<SqlError> {
-    UNSUPPORTED.iter().find_map(|(texts, name, cure)| {
+    UNSUPPORTED.iter().find_map(|(texts, name, suggested_fix)| {
         // The first words may already have been consumed as identifiers.
         let first = parser.position.saturating_sub(texts.len());
         let mut candidates = parser.tokens[first..].windows(texts.len()).take(parser.position - first + 1);
         let found = candidates.find(|tokens| tokens.iter().zip(*texts).all(|(token, text)| token.text.eq_ignore_ascii_case(text)))?;
-        Some(unsupported(found[0].place.through(found[found.len() - 1].place), name, cure))
+        Some(unsupported(found[0].place.through(found[found.len() - 1].place), name, suggested_fix))
     })
 }
 
@@ -149,11 +149,11 @@ fn misspelling(parser: &Parser<'_>) -> Option<String> {
     alias
         .into_iter()
         .chain([parser.peek()])
-        .find_map(|token| Some(format!("Did you mean {} instead of '{}'?", resembled(token)?, token.text)))
+        .find_map(|token| Some(format!("Did you mean {} instead of '{}'?", similar_keyword(token)?, token.text)))
 }
 
 /// Returns the keyword that differs from the word by one letter, or by two that are swapped.
-fn resembled(token: &Token<'_>) -> Option<&'static str> {
+fn similar_keyword(token: &Token<'_>) -> Option<&'static str> {
     if token.kind != TokenKind::Word || !(3..=12).contains(&token.text.len()) || SUGGESTED.iter().any(|keyword| token.is(keyword)) {
         return None;
     }

@@ -6,7 +6,7 @@ use super::primary::primary;
 use super::query::subquery;
 use super::types::cast_to;
 use crate::ast::{ArithmeticOperator, ComparisonOperator, Identifier, LogicalOperator};
-use crate::error::{Place, SqlResult};
+use crate::error::{Span, SqlResult};
 use crate::lexer::{Token, TokenKind};
 use crate::parser::{Parser, is_at_number};
 use crate::standard::ast::{Call, Expr, ExprKind};
@@ -15,7 +15,7 @@ use crate::value::Value;
 pub(super) type Parsed = SqlResult<Box<Expr>>;
 
 /// Parses an operator and what follows it, given its left operand and where that begins.
-type Rule = fn(&mut Parser<'_>, Box<Expr>, Place) -> Parsed;
+type Rule = fn(&mut Parser<'_>, Box<Expr>, Span) -> Parsed;
 
 /// Operator precedence, from lowest to highest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,31 +61,31 @@ pub(super) fn operand(parser: &mut Parser<'_>, lowest: Level) -> Parsed {
 }
 
 /// Creates a node that spans from `start`, and adds a level to the current subtree.
-pub(super) fn node(parser: &mut Parser<'_>, kind: ExprKind, start: Place) -> Parsed {
+pub(super) fn node(parser: &mut Parser<'_>, kind: ExprKind, start: Span) -> Parsed {
     let place = parser.since(start);
     parser.grow(place).map(|()| Box::new(Expr { kind, place }))
 }
 
 /// Returns a literal that the syntax implies.
-pub(super) fn implied(value: impl Into<Value>, place: Place) -> Expr {
+pub(super) fn implied(value: impl Into<Value>, place: Span) -> Expr {
     Expr { kind: ExprKind::Literal(value.into()), place }
 }
 
-pub(super) fn plain_call(name: &str, place: Place, arguments: Vec<Expr>) -> Box<Call> {
+pub(super) fn plain_call(name: &str, place: Span, arguments: Vec<Expr>) -> Box<Call> {
     let name = Identifier { name: name.into(), place };
     Box::new(Call { name, arguments, is_distinct: false, order_by: Vec::new(), within_group: Vec::new(), filter: None, over: None })
 }
 
 /// Desugars the keyword or operator at `place` into a function call.
-pub(super) fn call_node(parser: &mut Parser<'_>, name: &str, place: Place, arguments: Vec<Expr>, start: Place) -> Parsed {
+pub(super) fn call_node(parser: &mut Parser<'_>, name: &str, place: Span, arguments: Vec<Expr>, start: Span) -> Parsed {
     node(parser, ExprKind::Call(plain_call(name, place, arguments)), start)
 }
 
-fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Place) -> Parsed {
+fn negated_if(parser: &mut Parser<'_>, is_negated: bool, inner: Box<Expr>, start: Span) -> Parsed {
     if is_negated { node(parser, ExprKind::Not(inner), start) } else { Ok(inner) }
 }
 
-fn prefixed(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn prefixed(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let operator = parser.advance();
     let value = operand(parser, if operator.is("NOT") { Level::Not } else { Level::Sign })?;
     let kind = if operator.is("NOT") { ExprKind::Not(value) } else { ExprKind::Sign { is_negative: operator.is("-"), value } };
@@ -116,7 +116,7 @@ fn next_operator(parser: &Parser<'_>) -> Option<(Level, Rule)> {
     })
 }
 
-fn logical(parser: &mut Parser<'_>, first: Box<Expr>, start: Place) -> Parsed {
+fn logical(parser: &mut Parser<'_>, first: Box<Expr>, start: Span) -> Parsed {
     let (word, operator, tighter) =
         if parser.peek().is("OR") { ("OR", LogicalOperator::Or, Level::And) } else { ("AND", LogicalOperator::And, Level::Not) };
     let mut operands = vec![*first];
@@ -126,7 +126,7 @@ fn logical(parser: &mut Parser<'_>, first: Box<Expr>, start: Place) -> Parsed {
     node(parser, ExprKind::Logical { operator, operands }, start)
 }
 
-fn arithmetic(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+fn arithmetic(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
     let (operator, tighter) = match parser.advance().text {
         "+" => (ArithmeticOperator::Add, Level::Product),
         "-" => (ArithmeticOperator::Subtract, Level::Product),
@@ -138,19 +138,19 @@ fn arithmetic(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed 
     node(parser, ExprKind::Arithmetic { operator, left, right }, start)
 }
 
-fn power(parser: &mut Parser<'_>, base: Box<Expr>, start: Place) -> Parsed {
+fn power(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> Parsed {
     let place = parser.advance().place;
     let exponent = operand(parser, Level::TimeZone)?;
     call_node(parser, "POWER", place, vec![*base, *exponent], start)
 }
 
-fn concatenation(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+fn concatenation(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
     let place = parser.advance().place;
     let right = operand(parser, Level::Sum)?;
     call_node(parser, "||", place, vec![*left, *right], start)
 }
 
-fn regular_expression(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+fn regular_expression(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
     let Token { text, place, .. } = parser.advance();
     let mut arguments = vec![*value, *operand(parser, Level::Sum)?];
     arguments.extend(text.ends_with('*').then(|| implied("i", place)));
@@ -158,19 +158,19 @@ fn regular_expression(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -
     negated_if(parser, text.starts_with('!'), test, start)
 }
 
-fn time_zone(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+fn time_zone(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
     let place = parser.peek().place.through(parser.ahead(2).place);
     parser.eat_all(&["AT", "TIME", "ZONE"]);
     let zone = operand(parser, Level::Sign)?;
     call_node(parser, "TIMEZONE", place, vec![*zone, *value], start)
 }
 
-fn cast(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+fn cast(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
     parser.advance();
     cast_to(parser, value, false, start)
 }
 
-fn subscript(parser: &mut Parser<'_>, base: Box<Expr>, start: Place) -> Parsed {
+fn subscript(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> Parsed {
     parser.advance();
     let index = (parser.peek().text != ":").then(|| boxed_expression(parser)).transpose()?;
     let Some(index) = index.filter(|_| parser.peek().text != ":") else {
@@ -180,7 +180,7 @@ fn subscript(parser: &mut Parser<'_>, base: Box<Expr>, start: Place) -> Parsed {
     node(parser, ExprKind::Subscript { base, index }, start)
 }
 
-fn field(parser: &mut Parser<'_>, base: Box<Expr>, start: Place) -> Parsed {
+fn field(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> Parsed {
     parser.advance();
     let field = parser.identifier()?;
     node(parser, ExprKind::Field { base, field }, start)
@@ -202,7 +202,7 @@ fn is_at_quantifier(parser: &Parser<'_>) -> bool {
     parser.is_any(0, &["ANY", "SOME", "ALL"]) && parser.ahead(1).is("(")
 }
 
-fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
     let operator = comparison_operator(&parser.advance()).expect("the rule is chosen for such a token");
     if is_at_quantifier(parser) {
         return quantified(parser, operator, left, start);
@@ -218,7 +218,7 @@ fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed 
     node(parser, ExprKind::Comparison { operator, left, right }, start)
 }
 
-fn quantified(parser: &mut Parser<'_>, operator: ComparisonOperator, value: Box<Expr>, start: Place) -> Parsed {
+fn quantified(parser: &mut Parser<'_>, operator: ComparisonOperator, value: Box<Expr>, start: Span) -> Parsed {
     let quantifier = parser.advance();
     let is_all = quantifier.is("ALL");
     if parser.is_at_subquery() {
@@ -236,7 +236,7 @@ fn quantified(parser: &mut Parser<'_>, operator: ComparisonOperator, value: Box<
     negated_if(parser, is_all, test, start)
 }
 
-fn is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
+fn is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> Parsed {
     parser.advance();
     let is_negated = parser.eat("NOT");
     if parser.eat("NULL") || parser.eat("UNKNOWN") {
@@ -255,7 +255,7 @@ fn is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Place) -> Parsed {
     node(parser, ExprKind::Comparison { operator, left, right }, start)
 }
 
-fn predicate(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+fn predicate(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
     let is_negated = parser.eat("NOT");
     let rule = match () {
         () if parser.eat("BETWEEN") => between,
@@ -266,14 +266,14 @@ fn predicate(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed 
     negated_if(parser, is_negated, test, start)
 }
 
-fn between(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+fn between(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
     let min = operand(parser, Level::Text)?;
     parser.expect("AND")?;
     let max = operand(parser, Level::Text)?;
     node(parser, ExprKind::Between { value, min, max }, start)
 }
 
-fn membership(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+fn membership(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
     let kind = if parser.is_at_subquery() {
         ExprKind::Quantified { operator: ComparisonOperator::Equal, is_all: false, value, query: subquery(parser)? }
     } else {
@@ -282,7 +282,7 @@ fn membership(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed
     node(parser, kind, start)
 }
 
-fn like(parser: &mut Parser<'_>, value: Box<Expr>, start: Place) -> Parsed {
+fn like(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> Parsed {
     let keyword = parser.advance();
     check_pattern(parser)?;
     let mut arguments = vec![*value, *operand(parser, Level::Text)?];

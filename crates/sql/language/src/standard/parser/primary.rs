@@ -8,14 +8,14 @@ use super::expression::{Level, Parsed, boxed_expression, call_node, expression, 
 use super::query::subquery;
 use super::types::{cast_to, cast_type, is_at_typed_literal};
 use super::words::unit;
-use crate::error::{Place, SqlResult};
+use crate::error::{Span, SqlResult};
 use crate::lexer::TokenKind;
 use crate::parser::{Parser, optional_literal};
 use crate::standard::ast::{Expr, ExprKind};
 
-type Rule = fn(&mut Parser<'_>, Place) -> Parsed;
+type Rule = fn(&mut Parser<'_>, Span) -> Parsed;
 
-pub(super) fn primary(parser: &mut Parser<'_>, start: Place) -> Parsed {
+pub(super) fn primary(parser: &mut Parser<'_>, start: Span) -> Parsed {
     rule(parser)(parser, start)
 }
 
@@ -42,14 +42,14 @@ fn rule(parser: &mut Parser<'_>) -> Rule {
     }
 }
 
-fn literal(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn literal(parser: &mut Parser<'_>, start: Span) -> Parsed {
     match optional_literal(parser)? {
         Some(value) => node(parser, ExprKind::Literal(value), start),
         None => Err(parser.expected("an expression")),
     }
 }
 
-fn path(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn path(parser: &mut Parser<'_>, start: Span) -> Parsed {
     // No name is empty or has spaces at its ends.
     if let Some(inner) = parser.peek().text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
         && (inner.is_empty() || inner.trim_matches(' ') != inner)
@@ -67,19 +67,19 @@ fn path(parser: &mut Parser<'_>, start: Place) -> Parsed {
     node(parser, ExprKind::Path(parts), start)
 }
 
-fn current_time(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn current_time(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let name = parser.identifier()?.name;
     call_node(parser, &name, start, Vec::new(), start)
 }
 
-fn typed_literal(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn typed_literal(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let to = cast_type(parser)?;
     let value = literal(parser, parser.peek().place)?;
     node(parser, ExprKind::Cast { value, to, is_try: false }, start)
 }
 
 /// Parses `X'CAFE'`, and refuses `E'\n'`.
-fn prefixed_text(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn prefixed_text(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let (prefix, text) = (parser.advance(), parser.advance().unquoted());
     if prefix.is("E") {
         return Err(unsupported(
@@ -111,7 +111,7 @@ fn is_at_interval(parser: &Parser<'_>) -> bool {
     }
 }
 
-fn interval(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn interval(parser: &mut Parser<'_>, start: Span) -> Parsed {
     parser.advance();
     let is_text = parser.peek().kind == TokenKind::String;
     let amount = if is_text { literal(parser, parser.peek().place) } else { operand(parser, Level::Suffix) }?;
@@ -128,7 +128,7 @@ fn interval(parser: &mut Parser<'_>, start: Place) -> Parsed {
 }
 
 /// Parses what the standard allows after the unit of an interval.
-fn interval_qualifier(parser: &mut Parser<'_>, start: Place) -> SqlResult<()> {
+fn interval_qualifier(parser: &mut Parser<'_>, start: Span) -> SqlResult<()> {
     // The precision, as in `DAY (3)`, does not change the value.
     if parser.peek().is("(") && parser.ahead(1).kind == TokenKind::Integer && parser.ahead(2).is(")") {
         parser.position += 3;
@@ -139,29 +139,29 @@ fn interval_qualifier(parser: &mut Parser<'_>, start: Place) -> SqlResult<()> {
     Ok(())
 }
 
-fn scalar_subquery(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn scalar_subquery(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let query = subquery(parser)?;
     node(parser, ExprKind::Subquery(query), start)
 }
 
-fn exists(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn exists(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let query = subquery(parser)?;
     node(parser, ExprKind::Exists(query), start)
 }
 
-fn parenthesized(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn parenthesized(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let first = parser.grouped(boxed_expression)?;
     if parser.eat(",") { row(parser, *first, start) } else { parser.expect(")").map(|()| first) }
 }
 
-fn row(parser: &mut Parser<'_>, first: Expr, start: Place) -> Parsed {
+fn row(parser: &mut Parser<'_>, first: Expr, start: Span) -> Parsed {
     let mut values = parser.list(expression)?;
     values.insert(0, first);
     parser.close_list(")")?;
     node(parser, ExprKind::Row(values), start)
 }
 
-fn case(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn case(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let operand = (!parser.peek().is("WHEN")).then(|| boxed_expression(parser)).transpose()?;
     let mut whens = Vec::new();
     while whens.is_empty() || parser.peek().is("WHEN") {
@@ -182,7 +182,7 @@ fn pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {
     boxed_expression(parser).map(|second| (*first, *second))
 }
 
-fn cast(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn cast(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let is_try = parser.advance().is("TRY_CAST");
     parser.advance();
     let value = boxed_expression(parser)?;
@@ -193,17 +193,17 @@ fn cast(parser: &mut Parser<'_>, start: Place) -> Parsed {
     Ok(cast)
 }
 
-fn array(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn array(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let items = parser.list_until("]", expression)?;
     node(parser, ExprKind::Array(items), start)
 }
 
-fn map(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn map(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let entries = parser.list_until(")", |parser| pair(parser, ":="))?;
     node(parser, ExprKind::Map(entries), start)
 }
 
-fn structure(parser: &mut Parser<'_>, start: Place) -> Parsed {
+fn structure(parser: &mut Parser<'_>, start: Span) -> Parsed {
     let fields = parser.list_until(")", |parser| {
         let name = parser.identifier()?;
         parser.expect(":=")?;

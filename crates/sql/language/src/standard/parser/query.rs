@@ -5,7 +5,7 @@ use super::expression::expression;
 use super::relation::{column_names, without_dots};
 use super::select::select;
 use crate::ast::Emit;
-use crate::error::{Place, SqlResult};
+use crate::error::{Span, SqlResult};
 use crate::lexer::TokenKind;
 use crate::parser::{Parser, first_repeated};
 use crate::standard::ast::{Body, CommonTable, OrderItem, Query, SetOperator};
@@ -191,7 +191,7 @@ fn limit(parser: &mut Parser<'_>) -> SqlResult<Option<u64>> {
     refuse_percent(parser, start).map(|()| Some(count))
 }
 
-fn fetch(parser: &mut Parser<'_>, start: Place) -> SqlResult<u64> {
+fn fetch(parser: &mut Parser<'_>, start: Span) -> SqlResult<u64> {
     if !parser.eat("FIRST") && !parser.eat("NEXT") {
         return Err(parser.expected("FIRST or NEXT"));
     }
@@ -203,7 +203,7 @@ fn fetch(parser: &mut Parser<'_>, start: Place) -> SqlResult<u64> {
     parser.expect("ONLY").map(|()| count)
 }
 
-fn refuse_percent(parser: &mut Parser<'_>, start: Place) -> SqlResult<()> {
+fn refuse_percent(parser: &mut Parser<'_>, start: Span) -> SqlResult<()> {
     if parser.eat("PERCENT") || parser.eat("%") {
         return Err(unsupported(parser.since(start), "A limit in percent", "Give a number of rows."));
     }

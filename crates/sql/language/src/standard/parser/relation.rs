@@ -5,7 +5,7 @@ use super::expression::expression;
 use super::query::subquery;
 use super::words::{JOIN_WORDS, OTHER_JOINS};
 use crate::ast::Identifier;
-use crate::error::{Place, SqlResult};
+use crate::error::{Span, SqlResult};
 use crate::lexer::TokenKind;
 use crate::parser::{Parser, within};
 use crate::standard::ast::{Alias, Join, JoinCondition, JoinKind, Relation};
@@ -22,7 +22,7 @@ pub(super) fn from_clause(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     Ok(left)
 }
 
-fn unconditional_join(kind: JoinKind, left: Relation, right: Relation, start: Place) -> Box<Join> {
+fn unconditional_join(kind: JoinKind, left: Relation, right: Relation, start: Span) -> Box<Join> {
     Box::new(Join { kind, left, right, within: None, condition: JoinCondition::None, place: start })
 }
 
@@ -90,12 +90,12 @@ fn join_kind(parser: &mut Parser<'_>) -> SqlResult<JoinKind> {
     };
     parser.eat(if kind == JoinKind::Inner { "INNER" } else { "OUTER" });
     if let Some(name) = OTHER_JOINS.into_iter().find(|name| parser.peek().is(name)) {
-        let cure = match name {
+        let suggested_fix = match name {
             "SEMI" => "Write WHERE EXISTS (SELECT ...).",
             "ANTI" => "Write WHERE NOT EXISTS (SELECT ...).",
             _ => "Write an ordinary join, and choose the rows with ROW_NUMBER() OVER (...).",
         };
-        return Err(unsupported(parser.peek().place, &format!("{name} JOIN"), cure));
+        return Err(unsupported(parser.peek().place, &format!("{name} JOIN"), suggested_fix));
     }
     parser.expect("JOIN").map(|()| kind)
 }

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::errors::too_deep;
-use crate::error::{Place, SqlResult};
+use crate::error::{Span, SqlResult};
 use crate::lexer::{Token, TokenKind};
 use crate::name::Name;
 use crate::parser::{BEGINNING, MAX_DEPTH, MAX_NESTING, Parser, TypeRegistry};
@@ -93,7 +93,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Adds a level on top of the current subtree.
-    pub(super) fn grow(&mut self, place: Place) -> SqlResult<()> {
+    pub(super) fn grow(&mut self, place: Span) -> SqlResult<()> {
         self.standard.height += 1;
         if self.standard.height > MAX_DEPTH { Err(too_deep(place)) } else { Ok(()) }
     }

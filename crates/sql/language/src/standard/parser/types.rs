@@ -2,7 +2,7 @@
 
 use super::errors::{invalid, unsupported};
 use super::expression::{call_node, node};
-use crate::error::{Place, SqlError, SqlResult};
+use crate::error::{Span, SqlError, SqlResult};
 use crate::lexer::TokenKind;
 use crate::parser::{Parser, integer, sql_type};
 use crate::standard::ast::{CastType, Expr, ExprKind};
@@ -47,7 +47,7 @@ pub(super) fn is_at_typed_literal(parser: &Parser<'_>) -> bool {
 }
 
 /// Parses the type of a cast. As in PostgreSQL, `VARCHAR(n)` truncates.
-pub(super) fn cast_to(parser: &mut Parser<'_>, value: Box<Expr>, is_try: bool, start: Place) -> SqlResult<Box<Expr>> {
+pub(super) fn cast_to(parser: &mut Parser<'_>, value: Box<Expr>, is_try: bool, start: Span) -> SqlResult<Box<Expr>> {
     let length = parser.ahead(2).text.parse::<i32>().ok().filter(|_| parser.is_at(0, &["VARCHAR", "("]) && parser.ahead(3).is(")"));
     let Some(length) = length else {
         let to = cast_type(parser)?;
@@ -112,7 +112,7 @@ pub(crate) fn named_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
     }
 }
 
-fn text_with_length(place: Place, length: i64) -> SqlError {
+fn text_with_length(place: Span, length: i64) -> SqlError {
     unsupported(place, "A text type with a length", &format!("Write TEXT, and LEFT(text, {length}) to cut it."))
 }
 
@@ -124,7 +124,7 @@ fn parameters(parser: &mut Parser<'_>) -> SqlResult<Vec<i64>> {
     parser.parenthesized(|parser| integer(parser, "the size of a type"))
 }
 
-fn decimal(parameters: &[i64], place: Place) -> SqlResult<SqlType> {
+fn decimal(parameters: &[i64], place: Span) -> SqlResult<SqlType> {
     let decimal = match *parameters {
         [precision] => SqlType::decimal(precision, 0),
         [precision, scale] => SqlType::decimal(precision, scale),
@@ -133,7 +133,7 @@ fn decimal(parameters: &[i64], place: Place) -> SqlResult<SqlType> {
     decimal.map_err(|error| invalid(place, &error.message))
 }
 
-fn with_zone(parser: &mut Parser<'_>, time: SqlType, start: Place) -> SqlResult<SqlType> {
+fn with_zone(parser: &mut Parser<'_>, time: SqlType, start: Span) -> SqlResult<SqlType> {
     let has_zone = !parser.eat_all(&["WITHOUT", "TIME", "ZONE"]) && parser.eat_all(&["WITH", "TIME", "ZONE"]);
     if has_zone && time == SqlType::Time {
         return Err(unsupported(parser.since(start), "TIME WITH TIME ZONE", "Write TIME or TIMESTAMP."));

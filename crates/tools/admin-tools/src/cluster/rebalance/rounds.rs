@@ -24,22 +24,22 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::show;
-use super::survey::{Survey, topic_partition};
-use crate::cluster::resize::AGAIN;
+use super::collector::{StateCollector, topic_partition};
+use crate::cluster::resize::RESUME_HINT;
 use crate::cluster::throttles::Throttles;
 use crate::counts::counted;
 use crate::moves::progress::{Copied, Progress};
 use crate::moves::start::{PAUSE, start};
 use crate::moves::summary;
 
-const BUSY_PAUSE: Duration = Timers::BUSY_PAUSE;
+const BUSY_INTERVAL: Duration = Timers::BUSY_PAUSE;
 
 /// How often a one-shot run retries a round once moves have started. A broker failure fails the
 /// round, and the next one must cancel the moves to that broker.
 const RETRIES: usize = 2;
 
-pub(super) struct Rounds {
-    survey: Survey,
+pub(super) struct BalancerLoop {
+    survey: StateCollector,
     balancer: Balancer,
     throttles: Throttles,
     progress: Progress,
@@ -47,10 +47,10 @@ pub(super) struct Rounds {
     is_logging: bool,
     /// Whether the throttle rates left by an earlier run were updated to this run's value.
     has_set_rates: bool,
-    do_others_move: bool,
+    has_other_moves: bool,
     /// Whether the last round removed the throttles of all moves, including rejected ones.
     is_released: bool,
-    looked_at: Duration,
+    last_round_at: Duration,
     pub(super) done: usize,
     /// The number of abandoned moves that are still needed.
     pub(super) failed: usize,
@@ -62,24 +62,24 @@ fn replica(one: &Move, broker_id: i32) -> TopicPartitionReplica {
 }
 
 /// Returns whether a retry would fail in the same way.
-fn is_lasting(error: &anyhow::Error) -> bool {
+fn is_permanent(error: &anyhow::Error) -> bool {
     let is_denied = |it: &ClientError| it.authentication().is_some() || it.is(ErrorCode::ClusterAuthorizationFailed);
     error.is::<std::io::Error>() || error.downcast_ref::<ClientError>().is_some_and(is_denied)
 }
 
-impl Rounds {
-    pub(super) fn new(survey: Survey, balancer: Balancer, throttles: Throttles, moves: usize) -> Rounds {
+impl BalancerLoop {
+    pub(super) fn new(survey: StateCollector, balancer: Balancer, throttles: Throttles, moves: usize) -> BalancerLoop {
         let (progress, given_up) = (Progress::of(moves), Vec::new());
-        Rounds {
+        BalancerLoop {
             survey,
             balancer,
             throttles,
             progress,
             is_logging: false,
             has_set_rates: false,
-            do_others_move: false,
+            has_other_moves: false,
             is_released: false,
-            looked_at: Duration::ZERO,
+            last_round_at: Duration::ZERO,
             done: 0,
             failed: 0,
             given_up,
@@ -92,11 +92,11 @@ impl Rounds {
         loop {
             let pause = match self.round(session, admin).await.inspect_err(|_| self.progress.hide()) {
                 Ok(pause) => pause,
-                Err(error) if is_lasting(&error) || failures == RETRIES || !self.has_set_rates => return Err(error),
+                Err(error) if is_permanent(&error) || failures == RETRIES || !self.has_set_rates => return Err(error),
                 Err(error) => {
                     session.warn(format_args!("a round failed and will be retried: {}", one_line(&error)));
                     failures += 1;
-                    sleep(BUSY_PAUSE).await;
+                    sleep(BUSY_INTERVAL).await;
                     continue;
                 }
             };
@@ -107,7 +107,7 @@ impl Rounds {
                     session.warn("waiting up to 2 minutes for the brokers to delete the old replicas");
                 }
             } else if self.balancer.is_idle() && self.is_released {
-                if self.do_others_move && !self.throttles.is_empty() {
+                if self.has_other_moves && !self.throttles.is_empty() {
                     session.warn(
                         "keeping the throttle rates, because other reassignments are running; run this command again when they finish",
                     );
@@ -119,7 +119,7 @@ impl Rounds {
     }
 
     /// Runs rounds until one fails with a non-retriable error.
-    pub(super) async fn for_ever(&mut self, session: &mut Session, admin: &Admin, timers: Timers) -> anyhow::Error {
+    pub(super) async fn run_forever(&mut self, session: &mut Session, admin: &Admin, timers: Timers) -> anyhow::Error {
         self.is_logging = true;
         let (idle_pause, mut told) = (timers.idle_pause(), None);
         loop {
@@ -133,7 +133,7 @@ impl Rounds {
                         self.rest(admin, idle_pause.saturating_sub(pause)).await;
                     }
                 }
-                Err(error) if is_lasting(&error) => return error,
+                Err(error) if is_permanent(&error) => return error,
                 Err(error) => {
                     let line = one_line(&error);
                     if told.as_ref() != Some(&line) {
@@ -141,7 +141,7 @@ impl Rounds {
                         session.warn(format_args!("a round failed and will be retried: {line}"));
                     }
                     told = Some(line);
-                    sleep(BUSY_PAUSE).await;
+                    sleep(BUSY_INTERVAL).await;
                 }
             }
         }
@@ -150,16 +150,16 @@ impl Rounds {
     /// Sleeps for `time`, or until a balancer timer expires or a broker starts or stops.
     async fn rest(&self, admin: &Admin, time: Duration) {
         let now = self.survey.now();
-        let end = self.balancer.next_timer(self.looked_at).map_or(now + time, |at| at.min(now + time));
+        let end = self.balancer.next_timer(self.last_round_at).map_or(now + time, |at| at.min(now + time));
         while self.survey.now() < end && Registered::of(admin).await.is_ok_and(|it| it.running() == self.survey.running) {
-            sleep(end.saturating_sub(self.survey.now()).min(2 * BUSY_PAUSE)).await;
+            sleep(end.saturating_sub(self.survey.now()).min(2 * BUSY_INTERVAL)).await;
         }
     }
 
     pub(super) fn interrupted(&mut self, session: &mut Session, exit: Exit) -> Exit {
         self.progress.hide();
         if !self.balancer.is_idle() {
-            session.warn(format_args!("interrupted; moves that have started continue and stay throttled; {AGAIN}"));
+            session.warn(format_args!("interrupted; moves that have started continue and stay throttled; {RESUME_HINT}"));
         }
         exit
     }
@@ -167,14 +167,14 @@ impl Rounds {
     /// Runs one round, and returns the time until the next.
     async fn round(&mut self, session: &mut Session, admin: &Admin) -> anyhow::Result<Duration> {
         let began = Instant::now();
-        let cluster = self.survey.look(admin, &self.throttles).await.inspect_err(|_| self.balancer.lose_sight())?;
-        self.looked_at = self.survey.now();
-        let Round { cancel, take_back, begin, elect, events, do_others_move } = self.balancer.round(self.looked_at, &cluster);
+        let cluster = self.survey.look(admin, &self.throttles).await.inspect_err(|_| self.balancer.reset_timers())?;
+        self.last_round_at = self.survey.now();
+        let Round { cancel, take_back, begin, elect, events, has_other_moves } = self.balancer.round(self.last_round_at, &cluster);
         drop(cluster);
         // A large cluster responds more slowly, so poll it less often.
-        let pause = if begin.is_empty() && elect.is_empty() && cancel.is_empty() { BUSY_PAUSE } else { PAUSE }.max(began.elapsed());
-        self.do_others_move = do_others_move;
-        self.tell(session, events)?;
+        let pause = if begin.is_empty() && elect.is_empty() && cancel.is_empty() { BUSY_INTERVAL } else { PAUSE }.max(began.elapsed());
+        self.has_other_moves = has_other_moves;
+        self.report_event(session, events)?;
         // A timed-out request may have started its move, so keep the markers for the next round.
         let moving: BTreeSet<TopicPartition> = self.balancer.running().map(|(it, _)| topic_partition(&it.name)).collect_set();
         // The balancer repeats a cancellation or an election that had no effect.
@@ -191,7 +191,7 @@ impl Rounds {
             admin.elect_leaders(ElectionType::Preferred, Some(partitions.as_slice())).await?;
         }
         self.show_progress(session);
-        self.throttles.release(session, admin, &moving, do_others_move).await?;
+        self.throttles.release(session, admin, &moving, has_other_moves).await?;
         self.is_released = moving.is_empty();
         Ok(pause)
     }
@@ -247,7 +247,7 @@ impl Rounds {
         Ok(())
     }
 
-    fn tell(&mut self, session: &mut Session, events: Vec<Event>) -> anyhow::Result<()> {
+    fn report_event(&mut self, session: &mut Session, events: Vec<Event>) -> anyhow::Result<()> {
         let mut given_up: BTreeMap<Cause, Vec<&Move>> = BTreeMap::new();
         for event in &events {
             if let Event::GivenUp(one, cause) = event {
@@ -270,7 +270,7 @@ impl Rounds {
                     self.done += 1;
                     self.log(session, "done", of_move(one), &format!("{} is done", one.name))?;
                 }
-                Event::Hindered(it) => self.log(session, "unmended", show::json_of_hindrance(it), &show::with_advice(it, it.cause))?,
+                Event::Hindered(it) => self.log(session, "unmended", show::blocker_json(it), &show::with_advice(it, it.cause))?,
                 Event::Stalled { name, needs } => {
                     let text = format!(
                         "the move of {name} has made no progress for 10 minutes, while producers write {}/s to the partitions that \

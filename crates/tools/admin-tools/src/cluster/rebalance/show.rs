@@ -6,8 +6,8 @@ use std::io::Write;
 
 use indicatif::HumanBytes;
 use ottla_balance::json::{of_hindrance, of_move};
-use ottla_balance::{Cause, Cluster, Hindrance, Measure, Move, Plan, Share};
-use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, printable, text};
+use ottla_balance::{Cause, Cluster, PlanProblem, Measure, Move, Plan, BrokerLoad};
+use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use crate::moves::ids;
 use crate::moves::summary::Cost;
 
 /// The maximum number of moves listed before the confirmation prompt.
-const ANNOUNCED: usize = 20;
+const MAX_LISTED: usize = 20;
 
 pub(super) fn cost(plan: &Plan, cluster: &Cluster, throttle: u64) -> Cost {
     // Bytes to transfer, keyed by (broker, is sender).
@@ -41,10 +41,10 @@ pub(super) fn words(one: &Move) -> String {
 
 fn moves_table(moves: &[Move]) -> Table {
     let mut table = Table::new([
-        text("TOPIC").cut(Cut::Middle),
+        text("TOPIC").cut(Elide::Middle),
         number("PARTITION").or("PART"),
         text("REPLICAS"),
-        text("NEW-REPLICAS").cut(Cut::Middle),
+        text("NEW-REPLICAS").cut(Elide::Middle),
         number("TO-COPY"),
         text("REASON"),
     ]);
@@ -55,7 +55,7 @@ fn moves_table(moves: &[Move]) -> Table {
     table
 }
 
-fn brokers_table(shares: &[Share]) -> Table {
+fn brokers_table(shares: &[BrokerLoad]) -> Table {
     let has_traffic = shares.iter().any(|it| it.load(Measure::Traffic) != [0, 0]);
     let mut columns = vec![number("BROKER"), number("SIZE"), number("REPLICAS"), number("LEADERS")];
     columns.extend(has_traffic.then(|| number("WRITES/S").optional()));
@@ -88,28 +88,28 @@ pub(super) fn preview(session: &mut Session, plan: &Plan, cost: &Cost, resumes: 
         }
         writeln!(session.out, "{}", cost.line())?;
     }
-    Ok(plan.hindrances.iter().try_for_each(|it| writeln!(session.out, "Not mended: {}.", printable(&with_advice(it, it.cause))))?)
+    Ok(plan.problems.iter().try_for_each(|it| writeln!(session.out, "Not mended: {}.", printable(&with_advice(it, it.cause))))?)
 }
 
 /// Prints the plan on standard error before the confirmation prompt.
 pub(super) fn announce(session: &mut Session, plan: &Plan, cost: &Cost) -> anyhow::Result<()> {
     if !plan.moves.is_empty() && !session.quiet() {
-        let (shown, others) = plan.moves.split_at(plan.moves.len().min(ANNOUNCED));
+        let (shown, others) = plan.moves.split_at(plan.moves.len().min(MAX_LISTED));
         let [moves, brokers] = [moves_table(shown), brokers_table(&plan.shares)].map(|table| table.render(session.width(), false));
         let more = if others.is_empty() { String::new() } else { format!("and {} more, which --dry-run lists\n", others.len()) };
         writeln!(session.err, "{moves}{more}\n{brokers}{}", cost.line())?;
     }
-    plan.hindrances.iter().for_each(|it| session.warn(with_advice(it, it.cause)));
+    plan.problems.iter().for_each(|it| session.warn(with_advice(it, it.cause)));
     Ok(())
 }
 
-pub(super) fn json_of_hindrance(it: &Hindrance) -> Value {
+pub(super) fn blocker_json(it: &PlanProblem) -> Value {
     of_hindrance(it, it.cause.advice().as_deref())
 }
 
 /// Returns the result as JSON. Its `plan` key has a superset of the fields of `add-broker`'s.
 pub(super) fn json(plan: &Plan, cost: &Cost, is_dry_run: bool) -> Value {
-    let broker = |it: &Share| {
+    let broker = |it: &BrokerLoad| {
         let [before, after] = [0, 1].map(|at| {
             let load = |measure: Measure| it.load(measure)[at];
             json!({
@@ -130,6 +130,6 @@ pub(super) fn json(plan: &Plan, cost: &Cost, is_dry_run: bool) -> Value {
             "brokers": plan.shares.iter().map(broker).collect::<Vec<Value>>(),
             "moves": plan.moves.iter().map(of_move).collect::<Vec<Value>>(),
         },
-        "unmended": plan.hindrances.iter().map(json_of_hindrance).collect::<Vec<Value>>(),
+        "unmended": plan.problems.iter().map(blocker_json).collect::<Vec<Value>>(),
     })
 }

@@ -2,7 +2,7 @@
 //!
 //! Source: `ConsumerGroupCommand.printMembers`.
 
-use ottla_cli::output::{Cut, MISSING, Table, TableCell, number, or_missing, pad, text, widest};
+use ottla_cli::output::{Elide, MISSING, Table, TableCell, number, or_missing, pad, text, widest};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 
@@ -108,8 +108,8 @@ pub(crate) fn members_plain(group: &GroupMembers, verbose: bool) -> String {
 
 pub(crate) fn members_table(groups: &[GroupMembers]) -> Table {
     let mut table = Table::new([
-        text("GROUP").cut(Cut::Middle),
-        text("MEMBER").cut(Cut::Front),
+        text("GROUP").cut(Elide::Middle),
+        text("MEMBER").cut(Elide::Front),
         text("HOST").optional(),
         text("CLIENT").optional(),
         number("PARTITIONS").or("COUNT"),
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_kafkas_columns() {
+    fn member_columns_match_kafka() {
         let mut group = GroupMembers { group: "g".into(), state: "Empty".into(), members: vec![] };
         assert_eq!(members_plain(&group, false), "\nGROUP           CONSUMER-ID     HOST            CLIENT-ID       #PARTITIONS     \n");
         assert_eq!(

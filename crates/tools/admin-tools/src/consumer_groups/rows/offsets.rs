@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 
-use ottla_cli::output::{Cut, MISSING, Table, TableCell, Tone, number, or_missing, pad, paint, pieces, printable, text, widest, wrapped};
+use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, number, or_missing, pad, paint, pieces, printable, text, widest, wrapped};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::SharedSort;
 use serde::Serialize;
@@ -146,14 +146,14 @@ pub(crate) fn offsets_table(group: &GroupStatus, rows: &[&(TopicPartition, Parti
     }
     let (has_deleted, has_members) = (group.is_inspected && group.deleted() > 0, !group.is_inspected || !group.members().is_empty());
     let columns = [
-        (true, text("TOPIC").cut(Cut::Middle)),
+        (true, text("TOPIC").cut(Elide::Middle)),
         (true, number("PARTITION").or("PART")),
         (true, number("CURRENT-OFFSET").or("OFFSET")),
         (true, number("LOG-END-OFFSET").or("END")),
         (true, number("LAG")),
         (group.is_inspected, number("BEHIND")),
         (has_deleted, number("DELETED-UNREAD").or("DELETED")),
-        (has_members, text("MEMBER").cut(Cut::Front)),
+        (has_members, text("MEMBER").cut(Elide::Front)),
         (has_members, text("HOST").optional()),
         (has_members, text("CLIENT").optional()),
     ];
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_are_kafkas_columns() {
+    fn offset_columns_match_kafka() {
         let group = group("g", &[(Some(4), 10), (None, 0)]);
         let group = GroupOffsets::new(&group, false);
         assert_eq!(
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lag_is_zero_only_when_it_is() {
+    fn unknown_lag_is_not_shown_as_zero() {
         let lag = |partitions: &[(Option<i64>, i64)]| {
             let lag = group("g", partitions).offset_lag();
             (lag.total, lag.text())
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn members_can_be_told_apart_on_eighty_columns() {
+    fn member_ids_stay_distinct_at_80_columns() {
         let mut group = group("g", &[(Some(123_456_789), 123_456_999); 2]);
         add_member(&mut group, "console-consumer-6ae64fdb-5cd4-4b25-8ab3-1111", &[0]);
         add_member(&mut group, "console-consumer-6ae64fdb-5cd4-4b25-8ab3-2222", &[1]);

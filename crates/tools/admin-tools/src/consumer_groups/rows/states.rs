@@ -2,7 +2,7 @@
 //!
 //! Source: `ConsumerGroupCommand.printStates`, `printGroupInfo`.
 
-use ottla_cli::output::{Cut, MISSING, Table, TableCell, Tone, number, or_missing, pad, text, widest};
+use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, number, or_missing, pad, text, widest};
 use serde::Serialize;
 
 use crate::group_tools::list::GroupListing;
@@ -67,7 +67,7 @@ pub(crate) fn state_plain(group: &GroupState, verbose: bool) -> String {
 
 pub(crate) fn state_table(groups: &[GroupState]) -> Table {
     let mut table = Table::new([
-        text("GROUP").cut(Cut::Middle),
+        text("GROUP").cut(Elide::Middle),
         text("COORDINATOR").optional(),
         text("STRATEGY").optional(),
         text("STATE"),
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_are_kafkas_columns() {
+    fn state_columns_match_kafka() {
         let state = GroupState {
             group: "g".into(),
             coordinator: "localhost:9092".into(),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_kafkas_columns() {
+    fn list_columns_match_kafka() {
         let groups = [GroupListing { group: "g".into(), group_type: "Classic".into(), state: "Empty".into() }];
         assert_eq!(
             list_plain(&groups, true, true),

@@ -17,7 +17,7 @@ use ottla_cli::exit::{Exit, Usage, one_line};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
-use ottla_cli::terminal::own_bytes;
+use ottla_cli::terminal::trusted_bytes;
 use ottla_cli::time::utc_text;
 use ottla_client::admin::Admin;
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -55,7 +55,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
                 event = event(&mut screen) => match event {
                     Event::Key(key) if matches!(key.code, KeyCode::Char('q' | 'Q')) => return Ok(Exit::SUCCESS),
                     Event::Key(_) | Event::Pasted(_) => {}
-                    Event::Spoiled => draw(session, screen.as_ref(), &view, interval)?,
+                    Event::Redraw => draw(session, screen.as_ref(), &view, interval)?,
                     Event::Ended(exit) => return Ok(exit),
                 },
                 collected = &mut next_tick => break collected,
@@ -119,7 +119,7 @@ fn draw(session: &mut Session, screen: Option<&Screen>, view: &View, interval: D
         // there.
         let mut codes = Vec::new();
         queue!(codes, cursor::MoveTo(0, row as u16), terminal::Clear(terminal::ClearType::CurrentLine))?;
-        session.out.write_all(&own_bytes(&codes))?;
+        session.out.write_all(&trusted_bytes(&codes))?;
         let line = if row < shown { lines.get(row) } else { rest.as_ref().filter(|_| row == shown) };
         session.out.write_all(line.map_or("", String::as_str).as_bytes())?;
     }

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use ottla_cli::output::{Cut, MISSING, Table, TableCell, Tone, cut, number, or_missing, paint, text};
+use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, cut, number, or_missing, paint, text};
 use ottla_wire::internal::{Collect, SharedSort};
 use serde::Serialize;
 
@@ -88,7 +88,7 @@ impl View {
     /// Returns the lines of the screen: first the totals of the groups, then their partitions, with
     /// the largest lag at the top. If there are several groups, those without lag are only counted.
     pub(super) fn screen(&self, interval: Duration, width: Option<usize>, color: bool) -> Vec<String> {
-        let fitted = |line: &str| width.map_or_else(|| line.to_owned(), |width| cut(line, width, Cut::End));
+        let fitted = |line: &str| width.map_or_else(|| line.to_owned(), |width| cut(line, width, Elide::End));
         let mut lines = vec![fitted(&format!("{}   every {} s, q ends", self.time, interval.as_secs_f64()))];
         lines.extend(self.problem.as_ref().map(|problem| paint(&fitted(problem), Tone::Bad, color)));
         lines.push(String::new());
@@ -116,14 +116,14 @@ impl View {
 
     fn totals(&self, shown: &[&GroupStatus]) -> Table {
         let mut table = Table::new([
-            text("GROUP").cut(Cut::Middle),
+            text("GROUP").cut(Elide::Middle),
             text("STATE").optional(),
             number("LAG"),
             number("BEHIND").optional(),
             number("READ/S"),
             number("WRITTEN/S").or("WRIT/S"),
             text("ETA"),
-            text("LAG SO FAR").cut(Cut::Front).optional(),
+            text("LAG SO FAR").cut(Elide::Front).optional(),
         ]);
         for group in shown {
             let rates = group.rates();
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_lag_is_on_top_and_what_is_caught_up_is_counted() {
+    fn sorts_by_lag_and_only_counts_caught_up_groups() {
         let groups = |end| vec![group("a", &[Some(end)], end), group("b", &[Some(6)], end), group("c", &[Some(end), Some(2)], end)];
         assert_eq!(
             screen(&[groups(10), groups(14)]),

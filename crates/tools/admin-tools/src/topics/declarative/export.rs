@@ -12,7 +12,7 @@ use ottla_cli::tool::Tool;
 use ottla_cli::{connect, select};
 
 use super::cluster::{self, TopicState};
-use crate::keeper::Keeper;
+use crate::topic_owner::TopicOwner;
 use crate::topics::candidates;
 
 pub const TOOL: Tool = Tool { command, run, ..crate::topics::TOOL };
@@ -32,7 +32,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             return Err(select::not_listed(admin, missing, &all, false).await.into());
         }
         if names.is_empty() {
-            let own = all.into_iter().filter(|topic| !topic.internal && Keeper::by_name(&topic.name, &exists).is_none());
+            let own = all.into_iter().filter(|topic| !topic.internal && TopicOwner::by_name(&topic.name, &exists).is_none());
             names.extend(own.map(|topic| topic.name));
         }
         let topics = session.with_progress("Describing topics", cluster::topics(admin, &names)).await?;

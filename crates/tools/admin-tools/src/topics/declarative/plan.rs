@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::cluster::{TopicState, is_throttle};
 use super::file::TopicSpec;
 use crate::config_values::Configs;
-use crate::losses::config_loss;
+use crate::data_loss::config_loss;
 use crate::units;
 
 /// How one topic differs from the file. It serializes as an entry of `--output json`.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use ottla_cli::exit::{Failure, excerpt};
 use ottla_log::metadata::config;
-use ottla_wire::common::inert;
+use ottla_wire::common::escape;
 use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use super::file::{self, TopicSpec};
@@ -17,7 +17,7 @@ use crate::topics::explain::similar_config;
 pub fn read_topics_file(path: &Path, default_partitions: i32) -> Result<Vec<Vec<CreatableTopic>>, String> {
     let name = path.to_string_lossy();
     let specs = file::read(&name, File::open(path)).and_then(|specs| check_configs(&name, &specs).map(|()| specs));
-    let specs = specs.map_err(|failure| inert::line(&failure.to_string()).into_owned())?;
+    let specs = specs.map_err(|failure| escape::line(&failure.to_string()).into_owned())?;
     let batches = batches(specs, |spec| records_to_create(spec, default_partitions));
     Ok(batches.iter().map(|batch| batch.iter().map(creatable).collect()).collect())
 }

@@ -16,7 +16,7 @@ use tempfile::TempPath;
 use super::source::{FETCH_BYTES, Ranges, Scope, Source};
 use crate::browse::job::{Context, Job, Reporter};
 
-const PARTITIONS_AT_ONCE: usize = 64;
+const PARTITIONS_PER_FETCH: usize = 64;
 
 #[derive(Clone, Copy, Default)]
 pub(in crate::browse) struct Tally {
@@ -90,7 +90,7 @@ async fn write(mut source: Source, only: Option<(i32, i64)>, mut file: File, rep
             Some((partition, offset)) => break Ranges::from([(partition, offset..offset + 1)]),
             None => match source.bounds().await {
                 Ok(bounds) => break bounds,
-                Err(trouble) => reporter.suffer(trouble).await,
+                Err(trouble) => reporter.report_and_wait(trouble).await,
             },
         }
     };
@@ -105,11 +105,11 @@ async fn write(mut source: Source, only: Option<(i32, i64)>, mut file: File, rep
             return file.write_all(&lines).and_then(|()| file.sync_all()).map_err(|error| error.to_string());
         }
         let wanted = unread.iter().map(|(&partition, range)| Peek { partition, offset: range.start, max_bytes: FETCH_BYTES });
-        let fetched = match source.fetch(&wanted.take(PARTITIONS_AT_ONCE).collect::<Vec<_>>()).await {
+        let fetched = match source.fetch(&wanted.take(PARTITIONS_PER_FETCH).collect::<Vec<_>>()).await {
             Ok(fetched) => fetched,
             Err(error) if error.is(ErrorCode::OffsetOutOfRange) => return Err("records were deleted before they were read".to_owned()),
             Err(error) => {
-                reporter.suffer(source.explain(&error)).await;
+                reporter.report_and_wait(source.explain(&error)).await;
                 continue;
             }
         };

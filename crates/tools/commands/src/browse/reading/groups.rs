@@ -8,21 +8,21 @@ use ottla_client::admin::Admin;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
+use crate::browse::job::{Context, Reporter, TICK, NeededNames, next_wanted};
 
 pub(in crate::browse) enum Report {
     Names(Vec<String>),
     Groups(Vec<GroupStatus>),
 }
 
-pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiver<Wanted>, reporter: Reporter<Report>) {
+pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiver<NeededNames>, reporter: Reporter<Report>) {
     let (mut list_at, mut pause) = (Instant::now(), Duration::ZERO);
     let (mut unlisted, mut tracker) = (None, Tracker::new(Detail::Status));
     loop {
         let names = next_wanted(&mut wanted, pause).await;
         let round = Instant::now();
         if round >= list_at {
-            match reporter.await_answer(context.admin.list_groups(&Kind::Consumer.filter())).await {
+            match reporter.await_response(context.admin.list_groups(&Kind::Consumer.filter())).await {
                 Ok(listed) => {
                     // Poll a larger cluster less often.
                     list_at = round + TICK + Duration::from_millis(2 * listed.groups.len() as u64);
@@ -30,15 +30,15 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
                     reporter.report(Report::Names(listed.groups.into_iter().map(|group| group.group_id).collect()));
                 }
                 Err(error) => {
-                    reporter.suffer(error.to_string()).await;
+                    reporter.report_and_wait(error.to_string()).await;
                     continue;
                 }
             }
         }
         let trouble =
-            if names.is_empty() { None } else { reporter.await_answer(describe(&context.admin, &mut tracker, &names, &reporter)).await };
+            if names.is_empty() { None } else { reporter.await_response(describe(&context.admin, &mut tracker, &names, &reporter)).await };
         if let Some(trouble) = trouble.as_ref().or(unlisted.as_ref()) {
-            reporter.complain(trouble);
+            reporter.report_error(trouble);
         }
         pause = round.elapsed().saturating_mul(4).clamp(TICK, 5 * TICK);
     }

@@ -22,7 +22,7 @@ const FRAME: Duration = Duration::from_millis(100);
 /// The poll interval for an idle topic.
 const IDLE: Duration = Duration::from_millis(500);
 /// How often follow mode checks for new partitions.
-const PARTITIONS_LAST: Duration = Duration::from_secs(10);
+const PARTITIONS_TTL: Duration = Duration::from_secs(10);
 /// Without a search, a page that has read this many bytes ends after a screenful of rows.
 const HEAVY_BYTES: usize = 16 << 20;
 const SCREENFUL: usize = 25;
@@ -69,7 +69,7 @@ pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Orig
     let (mut scan, extent) = loop {
         match begin(&source, &origin, direction).await {
             Ok(begun) => break begun,
-            Err(trouble) => reporter.suffer(trouble).await,
+            Err(trouble) => reporter.report_and_wait(trouble).await,
         }
     };
     let (mut rows, mut taken, mut reported) = (Vec::new(), 0, None::<Instant>);
@@ -84,7 +84,7 @@ pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Orig
             return;
         }
         while let Err(trouble) = scan.read(&mut source).await {
-            reporter.suffer(trouble).await;
+            reporter.report_and_wait(trouble).await;
             // Retention may have deleted what was to be read.
             if let Ok(bounds) = source.bounds().await {
                 scan.confine(&bounds);
@@ -127,7 +127,7 @@ async fn begin(source: &Source, origin: &Origin, direction: Direction) -> Result
 }
 
 /// The records written since the last poll.
-pub(in crate::browse) struct Fresh {
+pub(in crate::browse) struct NewRows {
     pub(in crate::browse) topic_id: Uuid,
     /// At most a page, with the newest first.
     pub(in crate::browse) rows: Vec<Row>,
@@ -143,20 +143,20 @@ pub(in crate::browse) struct Fresh {
 /// Reports the records after `seen` as they arrive. Each poll reads at most a page backward from
 /// the end, so a fast topic costs no more than a slow one and the screen never falls behind.
 /// Skipped records are read like any older page if the user scrolls there.
-pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: Offsets, reporter: Reporter<Fresh>) {
+pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: Offsets, reporter: Reporter<NewRows>) {
     let mut source = Source::new(context, scope);
     let (mut meter, began) = (Meter::default(), Instant::now());
-    let (mut meter_at, mut partitions_at) = (began, began + PARTITIONS_LAST);
+    let (mut meter_at, mut partitions_at) = (began, began + PARTITIONS_TTL);
     loop {
         let now = Instant::now();
         if now >= partitions_at {
             source.forget_partitions();
-            partitions_at = now + PARTITIONS_LAST;
+            partitions_at = now + PARTITIONS_TTL;
         }
-        let mut fresh = match look(&mut source, &seen, &reporter).await {
+        let mut fresh = match poll_new(&mut source, &seen, &reporter).await {
             Ok(fresh) => fresh,
             Err(trouble) => {
-                reporter.suffer(trouble).await;
+                reporter.report_and_wait(trouble).await;
                 continue;
             }
         };
@@ -176,10 +176,10 @@ pub(in crate::browse) async fn follow(context: Context, scope: Scope, mut seen: 
     }
 }
 
-async fn look(source: &mut Source, seen: &Offsets, reporter: &Reporter<Fresh>) -> Result<Fresh, String> {
-    let ends = reporter.await_answer(source.offsets(OffsetSpec::Latest)).await?;
+async fn poll_new(source: &mut Source, seen: &Offsets, reporter: &Reporter<NewRows>) -> Result<NewRows, String> {
+    let ends = reporter.await_response(source.offsets(OffsetSpec::Latest)).await?;
     let topic_id = source.topic_id().await?;
-    let mut fresh = Fresh { topic_id, rows: Vec::new(), ends, gap: None, extent: None, per_second: None, omission: None };
+    let mut fresh = NewRows { topic_id, rows: Vec::new(), ends, gap: None, extent: None, per_second: None, omission: None };
     if fresh.ends == *seen {
         return Ok(fresh);
     }
@@ -209,7 +209,7 @@ pub(in crate::browse) async fn record(context: Context, topic: String, partition
             Ok(peeked) => peeked,
             Err(error) if error.is(ErrorCode::OffsetOutOfRange) => Vec::new(),
             Err(error) => {
-                reporter.suffer(source.explain(&error)).await;
+                reporter.report_and_wait(source.explain(&error)).await;
                 continue;
             }
         };

@@ -40,7 +40,7 @@ pub(in crate::browse) struct Row {
     pub(in crate::browse) value: Option<Part>,
     pub(in crate::browse) headers: Vec<RecordHeader>,
     /// Whether the record was truncated.
-    pub(in crate::browse) is_cut: bool,
+    pub(in crate::browse) is_truncated: bool,
     /// Why a key or value with a schema id could not be decoded.
     pub(in crate::browse) problem: Option<String>,
 }
@@ -48,17 +48,17 @@ pub(in crate::browse) struct Row {
 impl Row {
     /// Returns a truncated copy of the record that was just decoded.
     pub(super) fn short(record: &ConsumerRecord, lens: &Lens) -> Row {
-        let mut is_cut = false;
+        let mut is_truncated = false;
         let mut row = Row::new(record, lens, KEPT_HEADERS, &mut |bytes, kind| {
             let mut end = bytes.len().min(KEPT[kind]);
             // Do not truncate inside a UTF-8 character.
             while end < bytes.len() && end + 3 > KEPT[kind] && bytes[end] & 0xc0 == 0x80 {
                 end -= 1;
             }
-            is_cut |= end < bytes.len();
+            is_truncated |= end < bytes.len();
             Bytes::copy_from_slice(&bytes[..end])
         });
-        row.is_cut |= is_cut;
+        row.is_truncated |= is_truncated;
         row
     }
 
@@ -83,7 +83,7 @@ impl Row {
             key,
             value,
             headers: record.headers.iter().take(headers).map(header).collect(),
-            is_cut: record.headers.len() > headers,
+            is_truncated: record.headers.len() > headers,
             problem: lens.problem().map(excerpt),
         }
     }

@@ -39,7 +39,7 @@ impl Direction {
 }
 
 /// The scan state of one partition.
-struct Lane {
+struct PartitionScan {
     partition: i32,
     unread: Range<i64>,
     /// Matching rows that were not returned yet, the next one first.
@@ -68,7 +68,7 @@ struct Chunk {
 
 pub(super) struct Scan {
     direction: Direction,
-    lanes: Vec<Lane>,
+    lanes: Vec<PartitionScan>,
     /// The size of the largest first batch so far. A broker leaves out a batch that does not fit.
     batch_bytes: usize,
     pub(super) bytes_read: usize,
@@ -77,7 +77,7 @@ pub(super) struct Scan {
 impl Scan {
     pub(super) fn new(direction: Direction, ranges: Ranges) -> Scan {
         let keep = (READ_AHEAD / ranges.values().filter(|range| !range.is_empty()).count().max(1)).clamp(1, PAGE);
-        let lane = |(partition, unread)| Lane {
+        let lane = |(partition, unread)| PartitionScan {
             partition,
             unread,
             rows: VecDeque::new(),
@@ -97,7 +97,7 @@ impl Scan {
 
     /// Returns each partition's boundary offset between the returned rows and the rest.
     pub(super) fn edge(&self) -> Offsets {
-        let edge = |lane: &Lane| match self.direction {
+        let edge = |lane: &PartitionScan| match self.direction {
             Direction::Older => lane.rows.front().map_or(lane.unread.end, |row| row.offset + 1),
             Direction::Newer => lane.rows.front().map_or(lane.unread.start, |row| row.offset),
         };
@@ -108,7 +108,7 @@ impl Scan {
     pub(super) fn take(&mut self) -> Option<Row> {
         let direction = self.direction;
         let open = self.lanes.iter_mut().filter(|lane| !lane.rows.is_empty() || !lane.unread.is_empty());
-        let turn = |lane: &&mut Lane| {
+        let turn = |lane: &&mut PartitionScan| {
             let by_time = lane.rows.front().map_or((lane.frontier, false), |row| (direction.rank(row.timestamp), true));
             (by_time, direction.rank(i64::from(lane.partition)))
         };
@@ -126,7 +126,7 @@ impl Scan {
 
     /// Sends one fetch for partitions without buffered rows, first those that block the merge.
     pub(super) async fn read(&mut self, source: &mut Source) -> Result<(), String> {
-        let mut hungry: Vec<&mut Lane> = self.lanes.iter_mut().filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty()).collect();
+        let mut hungry: Vec<&mut PartitionScan> = self.lanes.iter_mut().filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty()).collect();
         hungry.shared_sort_by_key(|lane| Reverse(lane.frontier));
         let (mut wanted, mut asked) = (Vec::new(), 0);
         for lane in &hungry {
@@ -158,7 +158,7 @@ impl Scan {
     }
 }
 
-impl Lane {
+impl PartitionScan {
     fn chunk_start(&self) -> i64 {
         self.unread.end.saturating_sub(self.span).max(self.unread.start)
     }

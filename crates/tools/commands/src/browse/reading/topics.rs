@@ -12,18 +12,18 @@ use ottla_wire::protocol::messages::MetadataRequest;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
+use crate::browse::job::{Context, Reporter, TICK, NeededNames, next_wanted};
 
 /// How long sizes are cached. Apache Kafka iterates over all its logs to report them.
-const SIZES_LAST: Duration = Duration::from_secs(10);
+const SIZES_TTL: Duration = Duration::from_secs(10);
 
 pub(in crate::browse) enum Report {
     Names(Vec<String>),
-    Figures(Vec<(String, Figures)>),
+    Figures(Vec<(String, TopicStats)>),
 }
 
 /// A topic's statistics. A value is `None` unless it is known for all partitions.
-pub(in crate::browse) struct Figures {
+pub(in crate::browse) struct TopicStats {
     pub(in crate::browse) partitions: usize,
     pub(in crate::browse) records: Option<i64>,
     /// The size of the leaders' logs.
@@ -39,7 +39,7 @@ pub(in crate::browse) fn is_internal(name: &str) -> bool {
 }
 
 /// A topic's metadata from the listing.
-struct Listed {
+struct ListedTopic {
     /// Each partition with its leader, or -1.
     leaders: Vec<(i32, i32)>,
     under_replicated: usize,
@@ -47,13 +47,13 @@ struct Listed {
 
 /// The cached rate and size of a visible topic.
 #[derive(Default)]
-struct Measured {
+struct TopicMeter {
     meter: Meter,
     metered: Option<Instant>,
     size: Option<(Instant, Option<i64>)>,
 }
 
-pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiver<Wanted>, reporter: Reporter<Report>) {
+pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiver<NeededNames>, reporter: Reporter<Report>) {
     let (mut listing, mut measured) = (HashMap::new(), HashMap::new());
     let began = Instant::now();
     let (mut list_at, mut pause) = (began, Duration::ZERO);
@@ -61,7 +61,7 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
         let names = next_wanted(&mut wanted, pause).await;
         let round = Instant::now();
         if round >= list_at {
-            match reporter.await_answer(list(&context.admin)).await {
+            match reporter.await_response(list(&context.admin)).await {
                 Ok((names, listed)) => {
                     // Poll a larger cluster less often.
                     list_at = round + TICK + Duration::from_millis(2 * names.len() as u64);
@@ -69,13 +69,13 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
                     reporter.report(Report::Names(names));
                 }
                 Err(error) => {
-                    reporter.suffer(error.to_string()).await;
+                    reporter.report_and_wait(error.to_string()).await;
                     continue;
                 }
             }
         }
         if !names.is_empty() {
-            let figures = reporter.await_answer(measure(&context.admin, &names, &listing, &mut measured, began)).await;
+            let figures = reporter.await_response(measure(&context.admin, &names, &listing, &mut measured, began)).await;
             reporter.report(Report::Figures(figures));
         }
         pause = round.elapsed().saturating_mul(4).clamp(TICK, 5 * TICK);
@@ -84,7 +84,7 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
 
 /// Returns the names, with the internal ones last. This bypasses the client's cache, because each
 /// later change of the cache would copy all topics in it.
-async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, Listed>), ClientError> {
+async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, ListedTopic>), ClientError> {
     let cluster = admin.cluster().until(Instant::now() + admin.cluster().call_timeout());
     let response = cluster.send_to_any(&MetadataRequest { topics: None, ..Default::default() }).await?;
     let mut names = Vec::with_capacity(response.topics.len());
@@ -94,7 +94,7 @@ async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, Listed>), C
         let leaders = topic.partitions.iter().map(|it| (it.partition_index, it.leader_id)).collect();
         let under_replicated = topic.partitions.iter().filter(|it| it.isr_nodes.len() < it.replica_nodes.len()).count();
         names.push(name.clone());
-        listing.insert(name, Listed { leaders, under_replicated });
+        listing.insert(name, ListedTopic { leaders, under_replicated });
     }
     names.shared_sort();
     let (internal, mut names): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| is_internal(name));
@@ -105,12 +105,12 @@ async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, Listed>), C
 async fn measure(
     admin: &Admin,
     names: &[String],
-    listing: &HashMap<String, Listed>,
-    measured: &mut HashMap<String, Measured>,
+    listing: &HashMap<String, ListedTopic>,
+    measured: &mut HashMap<String, TopicMeter>,
     began: Instant,
-) -> Vec<(String, Figures)> {
+) -> Vec<(String, TopicStats)> {
     *measured = names.iter().map(|name| (name.clone(), measured.remove(name).unwrap_or_default())).collect();
-    let topics: Vec<(&String, &Listed)> = names.iter().filter_map(|name| listing.get_key_value(name)).collect();
+    let topics: Vec<(&String, &ListedTopic)> = names.iter().filter_map(|name| listing.get_key_value(name)).collect();
     // The client would wait for a leaderless partition until it times out.
     let mut led: Vec<(TopicPartition, i32)> = Vec::new();
     for (name, listed) in &topics {
@@ -122,7 +122,7 @@ async fn measure(
     let starts = admin.list_offsets(&specs(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await;
     let ends = admin.list_offsets(&specs(OffsetSpec::Latest), IsolationLevel::ReadUncommitted).await;
     let now = Instant::now();
-    let lacks_size = |measured: &Measured| measured.size.is_none_or(|(at, _)| now - at >= SIZES_LAST);
+    let lacks_size = |measured: &TopicMeter| measured.size.is_none_or(|(at, _)| now - at >= SIZES_TTL);
     led.retain(|(partition, _)| measured.get(&partition.topic).is_some_and(lacks_size));
     let sizes = ottla_admin_tools::tiered::partition_sizes(admin, &led).await;
     let mut all = Vec::new();
@@ -148,7 +148,7 @@ async fn measure(
             Some(_) => "no answer".to_owned(),
             None => String::new(),
         };
-        let figures = Figures {
+        let figures = TopicStats {
             partitions: partitions.len(),
             records: partitions.iter().map(|it| Some(end(it)? - starts.get(it)?.as_ref().ok()?.offset)).sum(),
             size_bytes: measured.size.and_then(|(_, size)| size),

@@ -5,13 +5,13 @@ use std::fmt;
 use std::io::Write;
 
 use ottla_cli::exit::{Failure, Usage};
-use ottla_cli::terminal::own_bytes;
+use ottla_cli::terminal::trusted_bytes;
 use ottla_cli::time::TimeFormat;
 use ottla_wire::common::suggest;
 
 use super::{FormatError, KEYS};
 use crate::console_consumer::deserializer::{self, Deserializer};
-use crate::console_consumer::look::Look;
+use crate::console_consumer::terminal_style::TerminalStyle;
 use crate::readable::Layout;
 use crate::template::Field;
 use crate::to_print::{Shown, ToPrint};
@@ -40,7 +40,7 @@ pub(crate) struct Columns {
     /// The separator before a schema id, if ids are printed.
     pub(super) id_separator: Option<Vec<u8>>,
     pub(super) hides_header_values: bool,
-    pub(super) look: Option<Look>,
+    pub(super) look: Option<TerminalStyle>,
     /// Mimic Kafka: never print leader epochs, and pass the null literal through the deserializer.
     compat: bool,
 }
@@ -75,8 +75,8 @@ impl Columns {
             headers: shown("print.headers", false),
             key: shown("print.key", false),
             value: shown("print.value", true),
-            key_separator: own_bytes(&bytes("key.separator", "\t")),
-            line_separator: own_bytes(&bytes("line.separator", "\n")),
+            key_separator: trusted_bytes(&bytes("key.separator", "\t")),
+            line_separator: trusted_bytes(&bytes("line.separator", "\n")),
             headers_separator: bytes("headers.separator", ","),
             null_literal: bytes("null.literal", "null"),
             null_header: Vec::new(),
@@ -164,7 +164,7 @@ impl Columns {
 
     /// Appends a line for the position and time, the key and each header, and then the value.
     pub(super) fn write_verbose(&self, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        let plain = Look::default();
+        let plain = TerminalStyle::default();
         let look = self.look.as_ref().unwrap_or(&plain);
         // Keys and headers are escaped in a pipe too, so that each stays on its line.
         let line = |deserializer, bytes, out: &mut Vec<u8>| {

@@ -8,42 +8,42 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::{Instant, timeout};
 
-use super::{End, Reading, not_read, notices, now_ms};
+use super::{EndReason, ReadLoop, not_read, notices, now_ms};
 use crate::console_consumer::waiting::IdleMember;
 
 /// After this time without a record, a search has probably read all that there is.
 const CAUGHT_UP: Duration = Duration::from_secs(2);
 /// How often to compare positions with the end offsets, as the last offset may be a marker.
-const LOOK: Duration = Duration::from_millis(50);
+const END_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How often to look for new topics and partitions.
-const DISCOVERY: Duration = Duration::from_secs(30);
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
 /// The retry interval for looking up an unknown end offset.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time, reading ends with an error if only partitions without a leader are left.
-const ELECTION: Duration = Duration::from_secs(10);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait if there is no time limit.
-const LONG: Duration = Duration::from_secs(3600);
+const MAX_POLL_WAIT: Duration = Duration::from_secs(3600);
 
-impl Reading<'_> {
+impl ReadLoop<'_> {
     /// Does the regular checks that are due while there is nothing to print.
-    pub(super) async fn look(&mut self, session: &mut Session) -> Result<(), End> {
+    pub(super) async fn look(&mut self, session: &mut Session) -> Result<(), EndReason> {
         if let Some(idle_member) = &mut self.idle_member {
             idle_member.look(session, self.consumer).await;
         }
         self.report_while_idle(session).await;
-        if self.owes_explanation() && self.idle_since.elapsed() >= CAUGHT_UP {
+        if self.needs_search_hint() && self.idle_since.elapsed() >= CAUGHT_UP {
             self.has_explained = true;
             self.explain_search(session, true);
         }
         if self.ends.is_none() && self.request.to.is_some_and(|to| to <= now_ms()) {
             let all = self.finder.find(self.consumer).await?.unwrap_or_default().all;
             self.find_ends(&all).await?;
-        } else if !self.endless.is_empty() && self.asked.elapsed() >= ASK_AGAIN {
-            let endless = std::mem::take(&mut self.endless);
-            self.find_ends(&endless).await?;
+        } else if !self.unknown_ends.is_empty() && self.asked.elapsed() >= RETRY_INTERVAL {
+            let unknown_ends = std::mem::take(&mut self.unknown_ends);
+            self.find_ends(&unknown_ends).await?;
         }
         self.check_ends().await?;
-        if !self.request.by_group && self.ends.is_none() && self.discovered.elapsed() >= DISCOVERY {
+        if !self.request.by_group && self.ends.is_none() && self.discovered.elapsed() >= DISCOVERY_INTERVAL {
             self.discovered = Instant::now();
             // Errors are ignored, because the cluster may work again at the next check.
             if let Ok(Some(found)) = self.finder.find(self.consumer).await {
@@ -60,7 +60,7 @@ impl Reading<'_> {
     }
 
     /// Ends reading if every partition was read up to its end.
-    async fn check_ends(&mut self) -> Result<(), End> {
+    async fn check_ends(&mut self) -> Result<(), EndReason> {
         let Some(ends) = &self.ends else { return Ok(()) };
         let assigned = self.consumer.assignment();
         for partition in &assigned {
@@ -78,50 +78,50 @@ impl Reading<'_> {
         if assigned.is_empty() && self.request.by_group {
             // A member that has joined the group and has no partition has nothing to read.
             let member = self.consumer.group_member().is_some();
-            self.looks_without_partition = if member { self.looks_without_partition + 1 } else { 0 };
-            return if self.looks_without_partition > 2 { Err(End::Done) } else { Ok(()) };
+            self.unassigned_checks = if member { self.unassigned_checks + 1 } else { 0 };
+            return if self.unassigned_checks > 2 { Err(EndReason::Done) } else { Ok(()) };
         }
-        self.looks_without_partition = 0;
+        self.unassigned_checks = 0;
         if !assigned.iter().all(|partition| self.reached.contains(partition) || !ends.contains_key(partition)) {
             return Ok(());
         }
         // In a group, other members read the other partitions.
-        let missing: BTreeSet<TopicPartition> = self.endless.iter().filter(|partition| assigned.contains(partition)).cloned().collect_set();
+        let missing: BTreeSet<TopicPartition> = self.unknown_ends.iter().filter(|partition| assigned.contains(partition)).cloned().collect_set();
         if missing.is_empty() {
-            Err(End::Done)
-        } else if self.began.elapsed() >= ELECTION {
-            Err(End::Failed(not_read(&missing)))
+            Err(EndReason::Done)
+        } else if self.began.elapsed() >= ELECTION_TIMEOUT {
+            Err(EndReason::Failed(not_read(&missing)))
         } else {
             Ok(())
         }
     }
 
     /// Returns the timeout for the next poll, or ends reading if the idle timeout has expired.
-    pub(super) fn longest_wait(&self) -> Result<Duration, End> {
-        let mut wait = LONG;
+    pub(super) fn longest_wait(&self) -> Result<Duration, EndReason> {
+        let mut wait = MAX_POLL_WAIT;
         if let Some(timeout) = self.request.timeout {
             let left = timeout.saturating_sub(self.idle_since.elapsed());
             if left.is_zero() {
-                return Err(if self.endless.is_empty() { End::Idle } else { End::Failed(not_read(&self.endless)) });
+                return Err(if self.unknown_ends.is_empty() { EndReason::Idle } else { EndReason::Failed(not_read(&self.unknown_ends)) });
             }
             wait = wait.min(left);
         }
         if self.ends.is_some() {
-            wait = wait.min(LOOK);
+            wait = wait.min(END_CHECK_INTERVAL);
         } else if let Some(to) = self.request.to {
             wait = wait.min(Duration::from_millis(u64::try_from(to - now_ms()).unwrap_or(0).max(1)));
         }
-        if self.owes_explanation() {
+        if self.needs_search_hint() {
             wait = wait.min(CAUGHT_UP);
         }
         if self.request.wants_notices {
             wait = wait.min(notices::INTERVAL);
         }
         if self.idle_member.is_some() {
-            wait = wait.min(IdleMember::LOOK);
+            wait = wait.min(IdleMember::CHECK_INTERVAL);
         }
         if !self.request.by_group {
-            wait = wait.min(DISCOVERY);
+            wait = wait.min(DISCOVERY_INTERVAL);
         }
         Ok(wait)
     }

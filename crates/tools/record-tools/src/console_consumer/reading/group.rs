@@ -6,12 +6,12 @@ use ottla_cli::session::Session;
 use ottla_client::consumer::ConsumerRecord;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{End, Reading};
+use super::{EndReason, ReadLoop};
 use crate::to_print::ToPrint;
 
-impl Reading<'_> {
+impl ReadLoop<'_> {
     /// Formats records. In a group, it also resets the positions to records that it did not print.
-    pub(super) async fn take(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), End> {
+    pub(super) async fn take(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), EndReason> {
         let (count_before, bytes_before) = (self.printer.count, self.printer.buffer.len());
         let mut result = Ok(());
         let mut at = 0;
@@ -27,8 +27,8 @@ impl Reading<'_> {
     }
 
     /// Formats the records of one partition. `rest` starts with them and contains all records that
-    /// [`Reading::take`] has not formatted yet.
-    async fn take_run(&mut self, session: &mut Session, run: &[ConsumerRecord], rest: &[ConsumerRecord]) -> Result<(), End> {
+    /// [`ReadLoop::take`] has not formatted yet.
+    async fn take_run(&mut self, session: &mut Session, run: &[ConsumerRecord], rest: &[ConsumerRecord]) -> Result<(), EndReason> {
         let limited = self.request.by_group || self.ends.is_some();
         let partition = limited.then(|| TopicPartition::new(&*run[0].topic, run[0].partition));
         if let Some(partition) = partition.as_ref().filter(|_| self.request.by_group) {
@@ -41,7 +41,7 @@ impl Reading<'_> {
         for (at, record) in run.iter().enumerate() {
             if self.printer.is_enough() {
                 self.give_back(&rest[at..]);
-                return Err(End::Done);
+                return Err(EndReason::Done);
             }
             if record.offset >= end {
                 self.give_back(&run[at..]);
@@ -50,7 +50,7 @@ impl Reading<'_> {
             let record = ToPrint::from(record);
             loop {
                 let printed = self.printer.print_one(session, &record);
-                let is_skipped = self.compat && matches!(printed, Err(End::Failed(_)));
+                let is_skipped = self.compat && matches!(printed, Err(EndReason::Failed(_)));
                 if printed.inspect_err(|_| self.give_back(&rest[at + usize::from(is_skipped)..]))? {
                     break;
                 }

@@ -15,7 +15,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::timeout;
 
-use super::{End, Reading};
+use super::{EndReason, ReadLoop};
 use crate::console_consumer::options::Start;
 use crate::console_consumer::partitions;
 use crate::console_consumer::progress::record_count;
@@ -36,7 +36,7 @@ pub(super) struct Notices {
     reported: Counts,
 }
 
-impl Reading<'_> {
+impl ReadLoop<'_> {
     /// Starts to collect what the notices need. It must run before the first fetch.
     pub(super) async fn prepare_notices(&mut self, session: &Session, partitions: &BTreeSet<TopicPartition>) {
         if !self.request.wants_notices {
@@ -76,9 +76,9 @@ impl Reading<'_> {
     }
 
     /// Prints the remaining notices after the last record.
-    pub(crate) async fn report_at_end(&mut self, session: &mut Session, end: &End) {
+    pub(crate) async fn report_at_end(&mut self, session: &mut Session, end: &EndReason) {
         self.report_resets(session).await;
-        let is_complete = matches!(end, End::Done | End::Idle);
+        let is_complete = matches!(end, EndReason::Done | EndReason::Idle);
         if is_complete {
             self.explain_empty_screen(session, "").await;
         }

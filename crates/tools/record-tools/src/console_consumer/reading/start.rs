@@ -10,21 +10,21 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
-use super::{End, Reading, not_read, now_ms};
+use super::{EndReason, ReadLoop, not_read, now_ms};
 use crate::console_consumer::options::Start;
-use crate::console_consumer::partitions::{self, Choice, Found, Source};
-use crate::console_consumer::tail::{self, Extent, Sieve};
+use crate::console_consumer::partitions::{self, PartitionChoice, FoundPartitions, Source};
+use crate::console_consumer::tail::{self, Extent, TailFilter};
 
 /// The poll interval while waiting for a topic in Kafka compatibility mode.
-const AGAIN: Duration = Duration::from_millis(200);
+const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-impl Reading<'_> {
+impl ReadLoop<'_> {
     /// Finds the partitions and their ends, then subscribes to the topic or assigns the partitions.
-    pub(super) async fn begin(&mut self, session: &mut Session) -> Result<(), End> {
+    pub(super) async fn begin(&mut self, session: &mut Session) -> Result<(), EndReason> {
         let ends_now = self.request.ends_now();
         // Kafka's tool joins the group before the topic exists.
-        let found = if self.request.by_group && self.compat && !ends_now { Found::default() } else { self.find(session).await? };
-        if found.has_others && matches!(self.request.partitions, Choice::OfKey(_)) && !session.quiet() {
+        let found = if self.request.by_group && self.compat && !ends_now { FoundPartitions::default() } else { self.find(session).await? };
+        if found.has_others && matches!(self.request.partitions, PartitionChoice::OfKey(_)) && !session.quiet() {
             session.warn(format_args!(
                 "reading only {}; add --all-partitions if partitions were added, or another partitioner has placed this key",
                 partitions::named(&found.all)
@@ -78,14 +78,14 @@ impl Reading<'_> {
     }
 
     /// Finds the partitions to read, and reports the reason if there are none.
-    async fn find(&mut self, session: &mut Session) -> Result<Found, End> {
+    async fn find(&mut self, session: &mut Session) -> Result<FoundPartitions, EndReason> {
         let waiting_since = Instant::now();
         loop {
             let found = self.finder.find(self.consumer).await?;
             match (&self.request.source, found) {
-                (_, Some(Found { absent: Some(TopicPartition { topic, partition }), .. })) if !self.compat => {
+                (_, Some(FoundPartitions { absent: Some(TopicPartition { topic, partition }), .. })) if !self.compat => {
                     let failure = Failure::new(format!("topic '{topic}' has no partition {partition}"));
-                    return Err(End::Failed(failure.advise("they are counted from 0").into()));
+                    return Err(EndReason::Failed(failure.advise("they are counted from 0").into()));
                 }
                 (_, Some(found)) if !found.all.is_empty() => {
                     if !found.leaderless.is_empty() {
@@ -98,40 +98,40 @@ impl Reading<'_> {
                     }
                     return Ok(found);
                 }
-                (Source::Include(_), _) if self.compat => return Ok(Found::default()),
+                (Source::Include(_), _) if self.compat => return Ok(FoundPartitions::default()),
                 (Source::Include(pattern), _) if self.request.exit_at_end => {
-                    return Err(End::Failed(Failure::new(format!("no topic matches '{pattern}'")).into()));
+                    return Err(EndReason::Failed(Failure::new(format!("no topic matches '{pattern}'")).into()));
                 }
                 (Source::Include(pattern), _) => {
                     session.warn(format_args!("no topic matches '{pattern}' yet, waiting for one"));
-                    return Ok(Found::default());
+                    return Ok(FoundPartitions::default());
                 }
-                (Source::Topics(_), None) if !self.compat => return Err(End::Failed(self.finder.does_not_exist(self.consumer).await)),
+                (Source::Topics(_), None) if !self.compat => return Err(EndReason::Failed(self.finder.does_not_exist(self.consumer).await)),
                 (Source::Topics(_), _) => {}
             }
             if self.request.timeout.is_some_and(|timeout| waiting_since.elapsed() >= timeout) {
-                return Err(End::Idle);
+                return Err(EndReason::Idle);
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(TOPIC_POLL_INTERVAL).await;
         }
     }
 
     /// Finds the end offsets of partitions. Those without an answer are asked again later. The first
     /// record that is too new for `--to` ends a partition earlier.
-    pub(super) async fn find_ends(&mut self, partitions: &BTreeSet<TopicPartition>) -> Result<(), End> {
+    pub(super) async fn find_ends(&mut self, partitions: &BTreeSet<TopicPartition>) -> Result<(), EndReason> {
         self.asked = Instant::now();
         let found = partitions::ends(self.consumer, partitions, self.request.end_offset).await?;
         if self.printer.progress.is_wanted() {
             let likely_ends = partitions::known_older(self.consumer, &found.known, self.request.to).await?;
             self.expect(&likely_ends).await?;
         }
-        self.endless = found.unknown;
+        self.unknown_ends = found.unknown;
         self.ends.get_or_insert_default().extend(found.known);
         Ok(())
     }
 
     /// Tells the progress line how many offsets lie between the start and these ends.
-    async fn expect(&mut self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), End> {
+    async fn expect(&mut self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), EndReason> {
         let (place, least) = match self.start {
             Start::Earliest => (OffsetSpec::Earliest, 0),
             Start::Offset(offset) | Start::AtLeast(offset) => (OffsetSpec::Earliest, offset),
@@ -147,7 +147,7 @@ impl Reading<'_> {
     }
 
     /// Prints the last records of all partitions together, then sets the positions after them.
-    async fn print_last(&mut self, session: &mut Session, all: &BTreeSet<TopicPartition>, count: i64) -> Result<(), End> {
+    async fn print_last(&mut self, session: &mut Session, all: &BTreeSet<TopicPartition>, count: i64) -> Result<(), EndReason> {
         let mut ends = partitions::ends(self.consumer, all, self.request.end_offset).await?;
         if let Some(to) = self.request.to.filter(|to| *to <= now_ms()) {
             tail::end_at_time(self.consumer, &mut ends.known, to).await?;
@@ -160,7 +160,7 @@ impl Reading<'_> {
         let extents = beginnings.known.into_iter().map(extent).collect_map();
         let count = usize::try_from(count).unwrap_or_default();
         let (decoding, search, progress) = (self.printer.decoding.as_deref_mut(), &mut self.printer.search, &mut self.printer.progress);
-        let sieve = Sieve { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
+        let sieve = TailFilter { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
         let last = tail::last_records(self.consumer, &extents, count, sieve).await?;
         // Printing tests these records again, which must not count them twice.
         self.explain_search(session, false);
@@ -169,7 +169,7 @@ impl Reading<'_> {
         printed?;
         let missing: BTreeSet<TopicPartition> = all.iter().filter(|partition| !extents.contains_key(partition)).cloned().collect_set();
         if self.request.ends_now() {
-            return Err(if missing.is_empty() { End::Done } else { End::Failed(not_read(&missing)) });
+            return Err(if missing.is_empty() { EndReason::Done } else { EndReason::Failed(not_read(&missing)) });
         }
         self.consumer.assign(all.iter().cloned());
         extents.iter().try_for_each(|(partition, extent)| self.consumer.seek(partition, extent.end))?;

@@ -10,11 +10,11 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 
 use crate::console_consumer::options::Request;
-use crate::console_consumer::partitions::{Choice, Finder, Source};
+use crate::console_consumer::partitions::{PartitionChoice, Finder, Source};
 use crate::remote_options::{explained, no_segments};
 
 pub(super) async fn histories(session: &mut Session, request: &Request, storage: &RemoteStorage) -> anyhow::Result<Vec<History>> {
-    let finder = Finder::new(&request.source, Choice::All, false)?;
+    let finder = Finder::new(&request.source, PartitionChoice::All, false)?;
     let searches: Vec<(Option<&str>, String)> = match &request.source {
         Source::Topics(topics) => topics.iter().map(|topic| (Some(topic.as_str()), format!("the topic '{topic}'"))).collect(),
         Source::Include(pattern) => vec![(None, format!("a topic that matches '{pattern}'"))],
@@ -54,13 +54,13 @@ fn require_one_id(of_topic: &[ListedSegment]) -> Result<(), Failure> {
     Err(Failure::new(message).advise("choose one with --topic-id"))
 }
 
-fn choose_partitions(session: &mut Session, choice: &Choice, of_topic: &[ListedSegment]) -> Vec<ListedSegment> {
+fn choose_partitions(session: &mut Session, choice: &PartitionChoice, of_topic: &[ListedSegment]) -> Vec<ListedSegment> {
     const NAMED: usize = 10;
     let present: BTreeSet<i32> = of_topic.iter().filter(|segment| segment.is_whole).map(|segment| segment.partition).collect_set();
     // The bucket does not say how many partitions a topic has, so a key can be in any.
     let wanted = match choice {
-        Choice::Listed(ranges) => ranges.clone(),
-        Choice::All | Choice::OfKey(_) => vec![0..=present.last().copied().unwrap_or(0)],
+        PartitionChoice::Listed(ranges) => ranges.clone(),
+        PartitionChoice::All | PartitionChoice::OfKey(_) => vec![0..=present.last().copied().unwrap_or(0)],
     };
     let mut absent = wanted.iter().cloned().flatten().filter(|partition| !present.contains(partition));
     let names: Vec<String> = absent.by_ref().take(NAMED).map(|partition| format!("{}-{partition}", of_topic[0].topic)).collect();

@@ -5,12 +5,12 @@ use std::mem::{replace, take};
 use std::ops::Range;
 
 use memchr::memmem;
-use ottla_cli::output::{Cut, cut};
+use ottla_cli::output::{Elide, cut};
 use ottla_cli::terminal::printable;
 use unicode_segmentation::UnicodeSegmentation;
 use unicode_width::UnicodeWidthStr;
 
-use super::Typed;
+use super::PromptInput;
 use super::keys::{self, Key, Motion};
 
 const HISTORY_LINES: usize = 100;
@@ -21,7 +21,7 @@ const CHARACTER_BYTES: usize = 1024;
 /// A key that the editor cannot handle by itself.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Event {
-    Typed(Typed),
+    Typed(PromptInput),
     ClearScreen,
     Suspend,
 }
@@ -107,7 +107,7 @@ impl Editor {
             Key::Older => self.recall(self.next_older(), b""),
             Key::Search => self.search = Some(Vec::new()),
             Key::Newer => self.recall_newer(),
-            Key::EndOfInput if self.line.is_empty() => return Some(Event::Typed(Typed::End)),
+            Key::EndOfInput if self.line.is_empty() => return Some(Event::Typed(PromptInput::End)),
             Key::EndOfInput if self.cursor < self.line.len() || previous == Previous::Deletion => {
                 self.delete(Motion::Right);
                 self.previous = Previous::Deletion;
@@ -118,7 +118,7 @@ impl Editor {
                 return Some(Event::Typed(self.finish_line()));
             }
             Key::EndOfInput => self.previous = Previous::EndOfInput,
-            Key::Interrupt => return Some(Event::Typed(Typed::Interrupted)),
+            Key::Interrupt => return Some(Event::Typed(PromptInput::Interrupted)),
             Key::ClearScreen => return Some(Event::ClearScreen),
             Key::Suspend => return Some(Event::Suspend),
             Key::Cancel | Key::Unknown => {}
@@ -213,18 +213,18 @@ impl Editor {
         }
     }
 
-    fn finish_line(&mut self) -> Typed {
+    fn finish_line(&mut self) -> PromptInput {
         let is_too_long = self.is_too_long;
         let line = self.replace_line(Vec::new());
         self.recalled = None;
         if is_too_long {
-            return Typed::TooLong;
+            return PromptInput::TooLong;
         }
         if !line.is_empty() && self.history.front() != Some(&line) {
             self.history.truncate(HISTORY_LINES - 1);
             self.history.push_front(line.clone());
         }
-        Typed::Line(line)
+        PromptInput::Line(line)
     }
 
     /// Handles a key in history search. Returns false if it ends the search and acts as usual.
@@ -289,8 +289,8 @@ impl Editor {
         let bytes = 4 * (columns + 2);
         let before = displayed(&before[before.len().saturating_sub(bytes)..]);
         let after = displayed(&after[..after.len().min(bytes)]);
-        let before = cut(&before, columns - after.width().min(columns / 3), Cut::Front);
-        let after = cut(&after, columns.saturating_sub(before.width()), Cut::End);
+        let before = cut(&before, columns - after.width().min(columns / 3), Elide::Front);
+        let after = cut(&after, columns.saturating_sub(before.width()), Elide::End);
         (before, after)
     }
 }
@@ -312,7 +312,7 @@ mod tests {
                 editor.feed(chunk);
                 while let Some(event) = editor.next() {
                     lines.push(match event {
-                        Event::Typed(Typed::Line(line)) => String::from_utf8(line).unwrap(),
+                        Event::Typed(PromptInput::Line(line)) => String::from_utf8(line).unwrap(),
                         Event::Typed(other) => format!("<{other:?}>"),
                         other => format!("<{other:?}>"),
                     });

@@ -29,7 +29,7 @@ const READ_SIZE: usize = 4096;
 
 /// The result of waiting for a line.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Typed {
+pub(super) enum PromptInput {
     Line(Vec<u8>),
     /// The line was longer than the limit, and was dropped.
     TooLong,
@@ -92,7 +92,7 @@ impl Prompt {
     }
 
     /// Returns the next line. The future can be dropped without losing input.
-    pub(super) async fn next(&mut self) -> io::Result<Typed> {
+    pub(super) async fn next(&mut self) -> io::Result<PromptInput> {
         loop {
             match self.editor.next() {
                 Some(Event::Typed(typed)) => return self.finish(typed),
@@ -112,7 +112,7 @@ impl Prompt {
                     self.is_reading = false;
                     if bytes.is_empty() && self.original.is_some() {
                         // The terminal was closed.
-                        return Ok(Typed::End);
+                        return Ok(PromptInput::End);
                     }
                     if self.original.is_some() { self.editor.feed(&bytes) } else { self.feed_canonical(&bytes) }
                 }
@@ -121,14 +121,14 @@ impl Prompt {
     }
 
     /// Leaves a finished line on the screen in full.
-    fn finish(&mut self, typed: Typed) -> io::Result<Typed> {
+    fn finish(&mut self, typed: PromptInput) -> io::Result<PromptInput> {
         if !self.sends_signals {
             self.set_raw_mode(true)?;
         }
         match &typed {
-            Typed::Line(line) => self.draw(&format!("{CLEAR_ROW}>{}\n", displayed(line)))?,
-            Typed::TooLong => self.draw(&format!("{CLEAR_ROW}>…\n"))?,
-            Typed::End | Typed::Interrupted => return Ok(typed),
+            PromptInput::Line(line) => self.draw(&format!("{CLEAR_ROW}>{}\n", displayed(line)))?,
+            PromptInput::TooLong => self.draw(&format!("{CLEAR_ROW}>…\n"))?,
+            PromptInput::End | PromptInput::Interrupted => return Ok(typed),
         }
         self.is_shown = false;
         Ok(typed)

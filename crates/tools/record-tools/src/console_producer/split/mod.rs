@@ -26,7 +26,7 @@ use crate::template;
 use stream::Stream;
 
 /// How many batches can wait for the sender.
-const WAITING: usize = 4;
+const QUEUE_CAPACITY: usize = 4;
 
 #[derive(Clone, Debug)]
 enum Format {
@@ -107,7 +107,7 @@ impl Split {
         schema: Option<Arc<dyn Schema>>,
         bytes_read: Arc<AtomicU64>,
     ) -> io::Result<mpsc::Receiver<Vec<Item>>> {
-        let (sender, batches) = mpsc::channel(WAITING);
+        let (sender, batches) = mpsc::channel(QUEUE_CAPACITY);
         std::thread::Builder::new().name("input".to_owned()).spawn(move || {
             for (number, path) in (1..).zip(&paths) {
                 let source = Source::new(path, &bytes_read);

@@ -8,13 +8,13 @@ use fancy_regex::{BytesMode, CompileError, Error, ParseError, RegexBuilder, Rege
 use super::anchors::Precision;
 use super::case::Case;
 use super::error::{InvalidRegex, TOO_DEEP, TOO_LARGE, TooSlow};
-use super::translate::{Facts, translate};
+use super::translate::{PatternInfo, translate};
 
 /// A compiled expression.
 #[derive(Clone, Debug)]
 pub struct Regex {
     expression: String,
-    facts: Facts,
+    facts: PatternInfo,
     /// One lazily compiled program for each extent and precision. Most callers need only one.
     programs: Box<[[OnceLock<Option<fancy_regex::Regex>>; 2]; 3]>,
 }
@@ -30,7 +30,7 @@ enum Extent {
 
 /// A match and its capture groups.
 #[derive(Debug)]
-pub struct Found<'a> {
+pub struct RegexMatch<'a> {
     pub place: Range<usize>,
     /// The whole match, and then each group if it took part.
     pub groups: Vec<Option<&'a str>>,
@@ -72,11 +72,11 @@ impl Regex {
     }
 
     /// Returns the matches at [`Regex::places`] with their groups.
-    pub fn find_all<'a>(&'a self, text: &'a str) -> impl Iterator<Item = Result<Found<'a>, TooSlow>> {
+    pub fn find_all<'a>(&'a self, text: &'a str) -> impl Iterator<Item = Result<RegexMatch<'a>, TooSlow>> {
         self.search(text.as_bytes(), move |program, input| {
             let Some(captures) = program.captures_input(input).map_err(|_| TooSlow)? else { return Ok(None) };
             let groups = (0..=self.group_count()).map(|number| text.get(captures.get(number)?.range())).collect();
-            Ok(captures.get(0).map(|whole| (whole.range(), Found { place: whole.range(), groups })))
+            Ok(captures.get(0).map(|whole| (whole.range(), RegexMatch { place: whole.range(), groups })))
         })
     }
 
@@ -104,14 +104,14 @@ impl Regex {
         std::iter::from_fn(move || {
             let found = find_from(next.take()?).transpose()?;
             Some(found.map(|(place, found)| {
-                next = self.search_behind(text, &place);
+                next = self.resume_after(text, &place);
                 found
             }))
         })
     }
 
     /// Returns where to resume after a match. After an empty match it skips a character.
-    fn search_behind(&self, text: &[u8], place: &Range<usize>) -> Option<(usize, Extent)> {
+    fn resume_after(&self, text: &[u8], place: &Range<usize>) -> Option<(usize, Extent)> {
         if !place.is_empty() {
             return Some((place.end, Extent::Part));
         }
@@ -130,7 +130,7 @@ impl Regex {
     }
 }
 
-fn compile(expression: &str, extent: Extent, precision: Precision) -> Result<(fancy_regex::Regex, Facts), InvalidRegex> {
+fn compile(expression: &str, extent: Extent, precision: Precision) -> Result<(fancy_regex::Regex, PatternInfo), InvalidRegex> {
     let (translation, facts) = translate(expression, precision)?;
     let translation = match extent {
         Extent::Part => translation,

@@ -16,7 +16,7 @@ const IGNORABLE: &str = r"\x00-\x08\x0e-\x1b\x7f-\x{9f}\p{Cf}";
 pub(super) fn property(reader: &mut Reader) -> Result<String, InvalidRegex> {
     let name = if reader.eat("{") { reader.until('}') } else { reader.next().map(String::from) };
     let Some(name) = name else { return refuse(r"unclosed \p{…}") };
-    match known_to_java(&name, reader.flags).or_else(|| known_elsewhere(&name, reader.flags)) {
+    match known_to_java(&name, reader.flags).or_else(|| non_java_property(&name, reader.flags)) {
         Some(members) => Ok(members),
         None => refuse(format!("unknown character property {}", name.escape_debug())),
     }
@@ -42,7 +42,7 @@ fn known_to_java(name: &str, flags: Flags) -> Option<String> {
 }
 
 /// Resolves unambiguous Unicode property names that Java rejects, such as `Greek` and `Letter`.
-fn known_elsewhere(name: &str, flags: Flags) -> Option<String> {
+fn non_java_property(name: &str, flags: Flags) -> Option<String> {
     let (name, negation) = name.strip_prefix('^').map_or((name, ""), |name| (name, "^"));
     Some(format!("[{negation}{}]", binary(name, flags.case_insensitive).or_else(|| of_engine(name))?))
 }

@@ -1,7 +1,7 @@
 //! Replacement strings with `$1` and `${name}` references. Source: `Matcher.appendReplacement`.
 
 use super::error::TooSlow;
-use super::matcher::{Found, Regex};
+use super::matcher::{RegexMatch, Regex};
 
 #[derive(Debug)]
 pub struct Replacement(Vec<Piece>);
@@ -66,7 +66,7 @@ impl Regex {
 
 impl Replacement {
     /// Returns the pieces of the replacement for one match.
-    pub fn parts<'a>(&'a self, found: &'a Found<'a>) -> impl Iterator<Item = &'a str> {
+    pub fn parts<'a>(&'a self, found: &'a RegexMatch<'a>) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter_map(|piece| match piece {
             Piece::Literal(text) => Some(text.as_str()),
             Piece::Group(number) => *found.groups.get(*number)?,

@@ -20,7 +20,7 @@ fn matches_and_replacements_are_those_of_java() {
 }
 
 #[test]
-fn what_has_no_translation_is_refused_by_name() {
+fn unsupported_syntax_is_named_in_the_error() {
     for (expression, reason) in [
         ("[a", "unclosed character class"),
         ("[]", "unclosed character class"),
@@ -61,7 +61,7 @@ fn what_has_no_translation_is_refused_by_name() {
 }
 
 #[test]
-fn what_java_refuses_is_accepted_if_it_is_clear() {
+fn unambiguous_non_java_syntax_is_accepted() {
     for (expression, text, expected) in [
         (r#"{"id":\d+}"#, r#"[{"id":7}]"#, r#"{"id":7}"#),
         ("ba{,2}", "baaa", "baa"),
@@ -116,7 +116,7 @@ fn bytes_that_are_not_utf8_are_searched() {
 
 /// An exact translation is compiled late, so a mistake in it would show only in a rare text.
 #[test]
-fn whatever_is_accepted_can_be_matched() {
+fn every_accepted_pattern_can_be_matched() {
     let tokens: Vec<&str> =
         r"a é . ^ $ | ( ( ) ) ) (?: (?= (?<! (?> (?m) (?iu) (?x) [ ] - && * + ? {2} {0} { \ \1 \B \G \R \Q \E \W #".split(' ').collect();
     let mut state = 1u64;

@@ -33,7 +33,7 @@ const FOREIGN_ASSERTIONS: [&str; 5] = [r"\K", r"\b{start}", r"\b{end}", r"\b{sta
 
 /// Properties of an expression that are collected during translation.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct PatternInfo {
     pub(super) group_count: usize,
     pub(super) group_names: HashMap<String, usize>,
     /// How the back-references under `(?i)` compare.
@@ -46,15 +46,15 @@ pub(super) struct Facts {
     blind_spots: BlindSpots,
 }
 
-impl Facts {
+impl PatternInfo {
     pub(super) fn precision_for(&self, text: &[u8]) -> Precision {
         if self.blind_spots.cover(text) { Precision::Exact } else { Precision::Quick }
     }
 }
 
-pub(super) fn translate(expression: &str, precision: Precision) -> Result<(String, Facts), InvalidRegex> {
+pub(super) fn translate(expression: &str, precision: Precision) -> Result<(String, PatternInfo), InvalidRegex> {
     let reader = Reader::new(expression);
-    let mut translator = Translator { reader, precision, facts: Facts::default(), highest_reference: 0, costly_escapes: 0 };
+    let mut translator = Translator { reader, precision, facts: PatternInfo::default(), highest_reference: 0, costly_escapes: 0 };
     let whole = translator.alternatives()?;
     if translator.reader.peek().is_some() {
         return refuse("unopened group");
@@ -92,7 +92,7 @@ type Bounds = (u32, Option<u32>);
 struct Translator {
     reader: Reader,
     precision: Precision,
-    facts: Facts,
+    facts: PatternInfo,
     highest_reference: usize,
     costly_escapes: usize,
 }

@@ -13,7 +13,7 @@ fn error(response: &ConsumerGroupHeartbeatResponse) -> ErrorCode {
 }
 
 #[test]
-fn the_first_member_gets_everything_at_once() {
+fn first_member_gets_all_partitions_immediately() {
     let mut h = harness();
     let response = h.beat_ok(joining("a", &["foo", "bar"]));
     assert_eq!((response.member_epoch, response.heartbeat_interval_ms), (2, 5_000));
@@ -59,7 +59,7 @@ fn a_partition_moves_only_after_its_owner_has_given_it_up() {
 }
 
 #[test]
-fn a_member_that_reads_nothing_is_given_nothing_by_a_target_that_is_due() {
+fn member_without_subscription_gets_no_partitions() {
     let mut h = harness();
     h.beat_ok(joining("a", &["foo"]));
     // It is too early for another target assignment, which becomes due while the next member joins.
@@ -112,7 +112,7 @@ fn a_member_that_leaves_frees_its_partitions() {
 }
 
 #[test]
-fn an_unknown_member_and_a_wrong_epoch_are_told_so() {
+fn unknown_member_and_wrong_epoch_are_rejected() {
     let mut h = harness();
     assert_eq!(error(&h.beat(alive("a", 1, &TopicPartitions::new()))), ErrorCode::GroupIdNotFound);
     h.beat_ok(joining("a", &["foo"]));
@@ -130,7 +130,7 @@ fn an_unknown_member_and_a_wrong_epoch_are_told_so() {
 }
 
 #[test]
-fn a_member_whose_answer_was_lost_goes_on_from_its_previous_epoch() {
+fn previous_epoch_is_accepted_after_a_lost_response() {
     let mut h = harness();
     let all = assigned(h.beat_ok(joining("a", &["foo"])).assignment.expect("an assignment"));
     h.advance(1_000);
@@ -143,7 +143,7 @@ fn a_member_whose_answer_was_lost_goes_on_from_its_previous_epoch() {
 }
 
 #[test]
-fn a_silent_member_is_fenced_after_its_session() {
+fn member_is_fenced_on_session_timeout() {
     let mut h = harness();
     h.beat_ok(joining("a", &["foo"]));
     h.advance(44_999);
@@ -169,7 +169,7 @@ fn a_member_that_does_not_give_up_its_partitions_is_fenced() {
 }
 
 #[test]
-fn a_group_with_its_own_session_timeout_obeys_it_within_the_bounds() {
+fn session_timeout_override_is_clamped_to_broker_limits() {
     let mut h = harness();
     let mut delta = MetadataDelta::new(std::sync::Arc::clone(h.shard.topics().image()));
     let mut set = |name: &str, value: &str| {
@@ -219,7 +219,7 @@ fn a_static_member_that_does_not_come_back_is_fenced_after_its_session() {
 }
 
 #[test]
-fn a_topic_that_grows_or_goes_changes_the_assignment() {
+fn added_partitions_and_deleted_topics_change_the_assignment() {
     let mut h = harness();
     h.beat_ok(joining("a", &["foo", "bar"]));
     h.set_topics(2, &[("foo", FOO, 8), ("bar", BAR, 3)]);
@@ -234,7 +234,7 @@ fn a_topic_that_grows_or_goes_changes_the_assignment() {
 }
 
 #[test]
-fn most_members_decide_on_the_assignor() {
+fn most_requested_assignor_is_used() {
     let mut h = harness();
     let with =
         |id: &str, assignor: &str| ConsumerGroupHeartbeatRequest { server_assignor: Some(assignor.to_owned()), ..joining(id, &["foo"]) };
@@ -282,14 +282,14 @@ fn a_regular_expression_is_resolved_and_follows_new_topics() {
 }
 
 #[test]
-fn names_and_a_regular_expression_add_up() {
+fn name_and_regex_subscriptions_are_combined() {
     let mut h = harness();
     h.beat_ok(ConsumerGroupHeartbeatRequest { subscribed_topic_regex: Some("ba.".to_owned()), ..joining("a", &["foo"]) });
     assert_eq!(count(&h.settle(&["a"])["a"].1), 9);
 }
 
 #[test]
-fn requests_that_make_no_sense_are_refused() {
+fn invalid_heartbeats_are_rejected() {
     let config = GroupCoordinatorConfig::default();
     let check = |request: ConsumerGroupHeartbeatRequest, version: i16| {
         validate_consumer_group_heartbeat(&config, &request, version).map_err(|error| error.error)
@@ -316,7 +316,7 @@ fn requests_that_make_no_sense_are_refused() {
 }
 
 #[test]
-fn commits_are_checked_by_member_epoch_and_by_when_the_partition_was_got() {
+fn commits_are_validated_by_member_and_assignment_epoch() {
     let mut h = harness();
     let all = assigned(h.beat_ok(joining("a", &["foo"])).assignment.expect("an assignment"));
     let commit = |h: &mut Harness, member: &str, epoch: i32, partition: i32| {
@@ -342,7 +342,7 @@ fn commits_are_checked_by_member_epoch_and_by_when_the_partition_was_got() {
 }
 
 #[test]
-fn a_member_that_asks_for_offsets_in_its_name_has_to_be_it() {
+fn offset_fetch_validates_member_id_and_epoch() {
     let mut h = harness();
     h.beat_ok(joining("a", &["foo"]));
     let fetch = |h: &Harness, member: Option<&str>, epoch: i32| {
@@ -362,7 +362,7 @@ fn a_member_that_asks_for_offsets_in_its_name_has_to_be_it() {
 }
 
 #[test]
-fn a_group_with_members_is_not_deleted_and_an_empty_one_is_whole() {
+fn only_empty_groups_can_be_deleted() {
     let mut h = harness();
     h.beat_ok(joining("a", &["foo"]));
     let delete = |h: &mut Harness| {
@@ -379,7 +379,7 @@ fn a_group_with_members_is_not_deleted_and_an_empty_one_is_whole() {
 }
 
 #[test]
-fn tools_see_the_group_as_what_it_is() {
+fn list_and_describe_report_a_consumer_group() {
     let mut h = harness();
     h.beat_ok(joining("a", &["foo"]));
     let listed = |states: &[&str], types: &[&str]| {
@@ -412,7 +412,7 @@ fn offsets_of_a_group_without_members_expire_and_the_group_with_them() {
 }
 
 #[test]
-fn a_restarted_coordinator_goes_on_where_the_old_one_was() {
+fn group_state_survives_coordinator_restart() {
     let mut h = harness();
     h.beat_ok(joining("a", &["foo"]));
     h.advance(1_000);
@@ -445,7 +445,7 @@ fn a_group_begins_with_an_assignment_of_its_first_epoch() {
 }
 
 #[test]
-fn another_assignor_brings_a_new_assignment() {
+fn assignor_change_triggers_a_new_assignment() {
     let mut h = harness();
     let all = assigned(h.beat_ok(joining("a", &["foo"])).assignment.expect("an assignment"));
     h.advance(1_000);

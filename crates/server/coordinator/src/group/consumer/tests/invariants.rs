@@ -22,7 +22,7 @@ pub(super) fn one_owner_per_partition(group: &ConsumerGroup, seed: u64) {
     }
 }
 
-pub(super) fn what_follows_from_members_does(group: &ConsumerGroup, seed: u64) {
+pub(super) fn derived_state_matches_members(group: &ConsumerGroup, seed: u64) {
     let mut again = ConsumerGroup::new("g");
     for member in group.members() {
         again.put_member(member.clone());

@@ -80,7 +80,7 @@ fn partitions_of(assignment: &Bytes) -> Vec<i32> {
 }
 
 #[test]
-fn a_classic_group_becomes_a_consumer_group_with_its_first_new_member() {
+fn first_consumer_protocol_member_upgrades_the_group() {
     let mut h = harness();
     let old = h.classic_member();
     let epoch = h.shard.classic_group("g").expect("a classic group").generation_id();
@@ -118,7 +118,7 @@ fn a_join_that_waits_is_answered_when_the_group_becomes_a_consumer_group() {
 }
 
 #[test]
-fn a_consumer_group_becomes_classic_when_its_last_new_member_leaves() {
+fn group_downgrades_when_last_consumer_protocol_member_leaves() {
     let mut h = harness();
     let old = h.classic_member();
     h.beat_ok(joining("new", &["foo"]));
@@ -135,7 +135,7 @@ fn a_consumer_group_becomes_classic_when_its_last_new_member_leaves() {
 }
 
 #[test]
-fn the_session_of_the_last_new_member_ends_the_consumer_group_too() {
+fn group_downgrades_when_last_consumer_protocol_member_expires() {
     let mut h = harness();
     let old = h.classic_member();
     h.beat_ok(joining("new", &["foo"]));
@@ -183,7 +183,7 @@ fn an_empty_group_changes_its_protocol_whatever_the_policy() {
 }
 
 #[test]
-fn a_classic_member_of_a_consumer_group_has_to_be_quick() {
+fn classic_member_is_fenced_when_it_times_out() {
     let mut h = harness();
     h.beat_ok(joining("new", &["foo"]));
     let waiter = h.send_join(classic_join("", &["foo"]));
@@ -195,7 +195,7 @@ fn a_classic_member_of_a_consumer_group_has_to_be_quick() {
 }
 
 #[test]
-fn classic_members_are_told_what_is_wrong_with_their_requests() {
+fn invalid_requests_of_classic_members_get_specific_errors() {
     let mut h = harness();
     h.beat_ok(joining("new", &["foo"]));
     assert_eq!(h.beat_classic("new", 2), ErrorCode::UnknownMemberId, "it is not a classic member");
@@ -220,7 +220,7 @@ fn classic_members_are_told_what_is_wrong_with_their_requests() {
 }
 
 #[test]
-fn a_classic_member_in_the_place_of_the_last_new_one_ends_the_consumer_group() {
+fn group_downgrades_when_last_consumer_protocol_member_is_replaced() {
     let mut h = harness();
     h.beat_ok(with_instance(joining("new", &["foo"]), "i"));
     let waiter = h.send_join(JoinGroupRequest { group_instance_id: Some("i".to_owned()), ..classic_join("", &["foo"]) });
@@ -232,7 +232,7 @@ fn a_classic_member_in_the_place_of_the_last_new_one_ends_the_consumer_group() {
 }
 
 #[test]
-fn a_classic_member_that_joins_may_have_the_expressions_of_others_resolved_again() {
+fn classic_join_can_trigger_a_regex_refresh() {
     let mut h = harness();
     let expression =
         ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, subscribed_topic_regex: Some("fo.".to_owned()), ..joining("a", &[]) };

@@ -11,7 +11,7 @@ use ottla_wire::protocol::messages::{
     ConsumerProtocolAssignment, HeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
 };
 
-use super::invariants::{epochs_are_in_order, every_member_has_a_session, one_owner_per_partition, what_follows_from_members_does};
+use super::invariants::{epochs_are_in_order, every_member_has_a_session, one_owner_per_partition, derived_state_matches_members};
 use super::*;
 use crate::group::modern::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 use crate::group::tests::acknowledged::Acknowledged;
@@ -35,7 +35,7 @@ enum Protocol {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Doing {
+enum ClientState {
     Nothing,
     Joining(WaiterId),
     Joined,
@@ -55,7 +55,7 @@ struct Client {
     owned: TopicPartitions,
     /// The assignment from the coordinator, which the client adopts by its next heartbeat.
     told: Option<TopicPartitions>,
-    doing: Doing,
+    doing: ClientState,
     /// The members that a leader knows, with their subscriptions.
     members: Vec<(String, Bytes)>,
     has_crashed: bool,
@@ -77,12 +77,12 @@ struct Sim {
     steps: usize,
     /// The log index from which records are uncommitted, so their responses are withheld.
     uncommitted_from: Option<usize>,
-    seen: Seen,
+    seen: Coverage,
 }
 
 /// Event counts that show which cases the random runs covered.
 #[derive(Debug, Default)]
-struct Seen {
+struct Coverage {
     consumer: usize,
     classic: usize,
     mixed: usize,
@@ -92,8 +92,8 @@ struct Seen {
     transactions: usize,
 }
 
-impl Seen {
-    fn add(&mut self, other: &Seen) {
+impl Coverage {
+    fn add(&mut self, other: &Coverage) {
         self.consumer += other.consumer;
         self.classic += other.classic;
         self.mixed += other.mixed;
@@ -121,7 +121,7 @@ impl Sim {
             ids: 0,
             acknowledged: Acknowledged::default(),
             uncommitted_from: None,
-            seen: Seen::default(),
+            seen: Coverage::default(),
             next_offset: 0,
             group_epoch: 0,
             resolutions: Vec::new(),
@@ -160,7 +160,7 @@ impl Sim {
             subscription_changed: false,
             owned: TopicPartitions::new(),
             told: None,
-            doing: Doing::Nothing,
+            doing: ClientState::Nothing,
             members: Vec::new(),
             has_crashed: false,
         }
@@ -237,7 +237,7 @@ impl Sim {
     }
 
     /// Stops injecting crashes, topic changes and lost responses. The group must then converge.
-    fn calm_down(&mut self) {
+    fn stop_faults(&mut self) {
         self.is_calm = true;
         self.commit_the_log();
         // Two clients with the same instance id would fence each other for ever.
@@ -252,7 +252,7 @@ impl Sim {
                 self.deliver();
             }
             self.check();
-            if round > 12 && self.is_at_rest() {
+            if round > 12 && self.is_converged() {
                 return;
             }
             self.h.advance(5_000);
@@ -275,7 +275,7 @@ impl Sim {
     // Clients with the consumer protocol.
 
     fn act_consumer(&mut self, at: usize) {
-        if self.clients[at].doing == Doing::Nothing {
+        if self.clients[at].doing == ClientState::Nothing {
             return self.heartbeat(at, true);
         }
         if !self.is_calm {
@@ -341,7 +341,7 @@ impl Sim {
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
                 client.epoch = response.member_epoch;
-                client.doing = Doing::Working;
+                client.doing = ClientState::Working;
                 client.subscription_changed = false;
                 if let Some(assignment) = response.assignment {
                     client.told = Some(assigned(assignment));
@@ -350,7 +350,7 @@ impl Sim {
             ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch | ErrorCode::GroupIdNotFound | ErrorCode::UnreleasedInstanceId => {
                 client.owned.clear();
                 client.told = None;
-                client.doing = Doing::Nothing;
+                client.doing = ClientState::Nothing;
             }
             ErrorCode::FencedInstanceId => {
                 client.owned.clear();
@@ -398,10 +398,10 @@ impl Sim {
     fn act_classic(&mut self, at: usize) {
         let client = self.clients[at].clone();
         match client.doing {
-            Doing::Nothing => self.join(at),
-            Doing::Joining(_) => {}
-            Doing::Joined => self.sync(at),
-            Doing::Working => match if self.is_calm { 9 } else { self.random.below(10) } {
+            ClientState::Nothing => self.join(at),
+            ClientState::Joining(_) => {}
+            ClientState::Joined => self.sync(at),
+            ClientState::Working => match if self.is_calm { 9 } else { self.random.below(10) } {
                 0 => {
                     self.h.leave(&[(client.member_id.as_str(), client.instance.as_deref())]);
                     self.clients[at] = self.new_client();
@@ -434,7 +434,7 @@ impl Sim {
     fn forget(&mut self, at: usize, error: ErrorCode) {
         let client = &mut self.clients[at];
         client.owned.clear();
-        client.doing = Doing::Nothing;
+        client.doing = ClientState::Nothing;
         match error {
             ErrorCode::UnknownMemberId => client.member_id.clear(),
             ErrorCode::FencedInstanceId => client.has_crashed = true,
@@ -447,7 +447,7 @@ impl Sim {
         let client = self.clients[at].clone();
         let topics: Vec<&str> = client.topics.iter().map(String::as_str).collect();
         let request = JoinGroupRequest { group_instance_id: client.instance, ..classic_join(&client.member_id, &topics) };
-        self.clients[at].doing = Doing::Joining(self.h.send_join(request));
+        self.clients[at].doing = ClientState::Joining(self.h.send_join(request));
     }
 
     fn deliver(&mut self) {
@@ -455,7 +455,7 @@ impl Sim {
             return;
         }
         for at in 0..self.clients.len() {
-            let Doing::Joining(waiter) = self.clients[at].doing else { continue };
+            let ClientState::Joining(waiter) = self.clients[at].doing else { continue };
             let Some(ParkedResponse::Join(response)) = self.h.answers.remove(&waiter) else { continue };
             match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => {
@@ -465,7 +465,7 @@ impl Sim {
                         if is_leader { response.members.into_iter().map(|m| (m.member_id, m.metadata)).collect() } else { Vec::new() };
                     client.member_id = response.member_id;
                     client.epoch = response.generation_id;
-                    client.doing = Doing::Joined;
+                    client.doing = ClientState::Joined;
                 }
                 ErrorCode::MemberIdRequired => {
                     self.clients[at].member_id = response.member_id;
@@ -510,7 +510,7 @@ impl Sim {
                 }
                 let client = &mut self.clients[at];
                 client.owned = owned;
-                client.doing = Doing::Working;
+                client.doing = ClientState::Working;
             }
             ErrorCode::RebalanceInProgress => self.join(at),
             error => self.forget(at, error),
@@ -566,7 +566,7 @@ impl Sim {
     fn commit_for(&mut self, at: usize, id: Uuid, partition: i32) {
         let client = self.clients[at].clone();
         let Some(topic) = self.h.shard.topics().topic_by_id(id).map(|topic| topic.name.clone()) else { return };
-        if client.has_crashed || client.doing != Doing::Working {
+        if client.has_crashed || client.doing != ClientState::Working {
             return;
         }
         self.next_offset += 1;
@@ -697,16 +697,16 @@ impl Sim {
         self.acknowledged.settle(&self.h.shard);
         self.resolutions.clear();
         self.group_epoch = 0;
-        for client in self.clients.iter_mut().filter(|client| matches!(client.doing, Doing::Joining(_))) {
-            client.doing = Doing::Nothing;
+        for client in self.clients.iter_mut().filter(|client| matches!(client.doing, ClientState::Joining(_))) {
+            client.doing = ClientState::Nothing;
         }
     }
 
-    fn is_at_rest(&self) -> bool {
+    fn is_converged(&self) -> bool {
         let living: Vec<&Client> = self.clients.iter().filter(|client| !client.has_crashed).collect();
         match self.h.shard.group("g") {
             group if living.is_empty() => group.is_none_or(Group::is_empty),
-            _ if living.iter().any(|client| client.doing != Doing::Working || client.told.is_some()) => false,
+            _ if living.iter().any(|client| client.doing != ClientState::Working || client.told.is_some()) => false,
             Some(Group::Consumer(group)) => group.state() == ConsumerGroupState::Stable && group.members().count() == living.len(),
             Some(Group::Classic(group)) => group.is_in(ClassicGroupState::Stable) && group.members().count() == living.len(),
             _ => false,
@@ -719,7 +719,7 @@ impl Sim {
         if let Ok(group) = self.h.shard.consumer_group("g") {
             one_owner_per_partition(group, self.seed);
             if self.steps.is_multiple_of(4) {
-                what_follows_from_members_does(group, self.seed);
+                derived_state_matches_members(group, self.seed);
             }
             epochs_are_in_order(group, self.seed);
             // A classic member gets its session when the record of its join is committed.
@@ -741,7 +741,7 @@ impl Sim {
     /// Checks only clients with a current member epoch. The others are about to be fenced.
     fn no_two_clients_own_a_partition(&self) {
         let mut owners: BTreeMap<(Uuid, i32), &str> = BTreeMap::new();
-        for client in self.clients.iter().filter(|client| client.doing == Doing::Working && !client.has_crashed) {
+        for client in self.clients.iter().filter(|client| client.doing == ClientState::Working && !client.has_crashed) {
             let epoch = match self.h.shard.group("g") {
                 Some(Group::Consumer(group)) => group.member(&client.member_id).map(|member| member.member_epoch),
                 Some(Group::Classic(group)) if group.has_member(&client.member_id) => Some(group.generation_id()),
@@ -805,9 +805,9 @@ impl Sim {
 }
 
 #[test]
-fn histories_of_both_protocols_keep_every_invariant_and_come_to_rest() {
-    let mut seen = Seen::default();
-    let test = "coordinator::group::consumer::tests::sim::histories_of_both_protocols_keep_every_invariant_and_come_to_rest";
+fn mixed_protocol_histories_keep_invariants_and_converge() {
+    let mut seen = Coverage::default();
+    let test = "coordinator::group::consumer::tests::sim::mixed_protocol_histories_keep_invariants_and_converge";
     let is_usual = histories::play(test, HISTORIES, |seed| {
         let mut sim = Sim::new(seed);
         let is_long = Sim::is_long(seed);
@@ -818,7 +818,7 @@ fn histories_of_both_protocols_keep_every_invariant_and_come_to_rest() {
             sim.replay_gives_the_live_state();
         }
         if is_long {
-            sim.calm_down();
+            sim.stop_faults();
             sim.every_partition_that_is_read_has_an_owner();
             sim.replay_gives_the_live_state();
         }

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn one_partition_is_everybodys() {
+    fn single_partition_is_shared_by_all_members() {
         let image = image(&[(T1, 1)]);
         let members = ["a", "b", "c"].map(|id| (id, vec![T1], TopicPartitions::new())).to_vec();
         let assigned = assign(&image, Homogeneous, members);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn every_partition_has_somebody_however_many_members_there_are() {
+    fn every_partition_is_assigned_for_any_group_size() {
         for (count, members) in [(3, 2), (2, 3), (5, 7), (7, 5), (1, 4), (6, 3)] {
             let image = image(&[(T1, count)]);
             let names: Vec<String> = (0..members).map(|at| format!("m{at}")).collect();
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn members_get_only_what_they_read() {
+    fn members_get_only_subscribed_topics() {
         let image = image(&[(T1, 2), (T2, 3)]);
         let held = partitions(T2, 0..3);
         let assigned = assign(&image, Heterogeneous, vec![("a", vec![T1], held), ("b", vec![T1, T2], TopicPartitions::new())]);

@@ -156,7 +156,7 @@ fn a_topic_that_is_not_there_is_an_error_not_a_panic() {
 }
 
 #[test]
-fn random_groups_are_assigned_whole_by_every_assignor() {
+fn every_assignor_assigns_all_partitions_of_random_groups() {
     for seed in 0..400 {
         let mut random = Random::new(seed);
         let topics: Vec<(Uuid, i32)> =

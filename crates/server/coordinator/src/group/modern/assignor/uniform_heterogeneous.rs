@@ -55,7 +55,7 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPart
         }
     }
     let mut topics: Vec<Topic> = topics.into_values().collect();
-    topics.shared_sort_by(by_need);
+    topics.shared_sort_by(assignment_order);
     for topic in &mut topics {
         place_unassigned(topic, &mut loads);
     }
@@ -64,7 +64,7 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPart
 }
 
 /// Sorts topics with more partitions per subscriber first, then those with fewer subscribers.
-fn by_need(a: &Topic, b: &Topic) -> Ordering {
+fn assignment_order(a: &Topic, b: &Topic) -> Ordering {
     let (a_share, b_share) = (a.owners.len() * b.subscribers.len(), b.owners.len() * a.subscribers.len());
     b_share.cmp(&a_share).then(a.subscribers.len().cmp(&b.subscribers.len())).then(a.id.cmp(&b.id))
 }

@@ -19,7 +19,7 @@ fn status(h: &Harness) -> i8 {
 }
 
 #[test]
-fn each_coordinator_asks_with_growing_pauses_until_it_has_the_description() {
+fn each_coordinator_requests_the_description_with_backoff() {
     let (mut h, mut a) = (harness(0), Client::new("a", "p"));
     let mut asks = |h: &mut Harness| {
         h.advance(30_000);
@@ -38,7 +38,7 @@ fn each_coordinator_asks_with_growing_pauses_until_it_has_the_description() {
 }
 
 #[test]
-fn a_description_that_does_not_fit_is_not_stored() {
+fn invalid_description_is_not_stored() {
     let mut h = harness(0);
     beat(&mut h, &mut Client::new("a", "p"));
     for (request, code) in [
@@ -54,7 +54,7 @@ fn a_description_that_does_not_fit_is_not_stored() {
 }
 
 #[test]
-fn the_epochs_of_apaches_plugin_stay_in_the_log() {
+fn description_epochs_written_by_kafka_are_preserved() {
     let (mut h, mut a) = (harness(0), Client::new("a", "p"));
     let mut apache = StreamsGroup::new("g");
     (apache.stored_description_epoch, apache.failed_description_epoch) = (-2, 1);

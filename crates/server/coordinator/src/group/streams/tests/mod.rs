@@ -195,7 +195,7 @@ fn a_new_group_waits_for_its_topics_and_for_its_members() {
 }
 
 #[test]
-fn who_joins_gets_tasks_when_they_are_given_back() {
+fn new_member_gets_tasks_after_revocation() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     beat(&mut h, &mut a);
@@ -218,7 +218,7 @@ fn who_joins_gets_tasks_when_they_are_given_back() {
 }
 
 #[test]
-fn a_member_that_does_not_give_back_in_time_is_fenced() {
+fn member_that_does_not_revoke_in_time_is_fenced() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     beat(&mut h, &mut a);
@@ -232,7 +232,7 @@ fn a_member_that_does_not_give_back_in_time_is_fenced() {
 }
 
 #[test]
-fn who_is_silent_loses_its_session_and_who_leaves_says_so() {
+fn members_are_removed_on_session_timeout_or_leave() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     beat(&mut h, &mut a);
@@ -249,7 +249,7 @@ fn who_is_silent_loses_its_session_and_who_leaves_says_so() {
 }
 
 #[test]
-fn epochs_that_do_not_fit_are_fenced() {
+fn wrong_member_epochs_are_fenced() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     beat(&mut h, &mut a);
@@ -273,7 +273,7 @@ fn epochs_that_do_not_fit_are_fenced() {
 }
 
 #[test]
-fn a_member_that_missed_its_tasks_is_told_again() {
+fn lost_assignment_is_resent() {
     let mut h = harness(0);
     let mut a = Client::new("a", "p");
     let lost = send(&mut h, a.request()).response;
@@ -284,7 +284,7 @@ fn a_member_that_missed_its_tasks_is_told_again() {
 }
 
 #[test]
-fn a_topology_stays_as_it_is() {
+fn topology_cannot_be_changed() {
     let mut h = harness(0);
     let mut a = Client::new("a", "p");
     beat(&mut h, &mut a);
@@ -335,7 +335,7 @@ fn standby_replicas_are_given_when_the_group_asks_for_them() {
 }
 
 #[test]
-fn assignments_keep_their_distance() {
+fn assignment_interval_is_respected() {
     let mut h = harness(0);
     h.shard.config.streams_assignment_interval_ms = Bounded { default: 1_000, min: 0, max: 1_000 };
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
@@ -369,7 +369,7 @@ fn a_shutdown_reaches_every_member_until_all_are_gone() {
 }
 
 #[test]
-fn endpoints_are_told_with_their_partitions() {
+fn response_lists_partitions_by_endpoint() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     beat(&mut h, &mut b);
@@ -413,7 +413,7 @@ fn a_full_group_takes_no_new_member() {
 }
 
 #[test]
-fn requests_that_make_no_sense_are_refused() {
+fn invalid_heartbeats_are_rejected() {
     let joining = || Client::new("a", "p").request();
     let living = || Client { epoch: 3, ..Client::new("a", "p") }.request();
     let text = |request: StreamsGroupHeartbeatRequest| match validate_streams_group_heartbeat(&request) {
@@ -455,7 +455,7 @@ fn requests_that_make_no_sense_are_refused() {
 }
 
 #[test]
-fn groups_of_other_types_stay_what_they_are_unless_they_are_empty() {
+fn only_empty_groups_change_their_type() {
     let mut h = harness(0);
     let mut a = Client::new("a", "p");
     assert_eq!(
@@ -483,7 +483,7 @@ fn commit(h: &mut Harness, member_id: &str, epoch: i32, partition: i32) -> Resul
 }
 
 #[test]
-fn a_member_commits_what_it_has_had_since_its_epoch() {
+fn commits_are_validated_by_task_assignment_epoch() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     beat(&mut h, &mut a);
@@ -512,7 +512,7 @@ fn a_member_commits_what_it_has_had_since_its_epoch() {
 }
 
 #[test]
-fn tools_see_the_group_and_delete_it_when_it_is_empty() {
+fn group_can_be_described_and_deleted_when_empty() {
     let mut h = harness(0);
     let mut a = Client::new("a", "p");
     let tags = Some(vec![KeyValue { key: "zone".to_owned(), value: "z".to_owned(), ..Default::default() }]);
@@ -552,7 +552,7 @@ fn tools_see_the_group_and_delete_it_when_it_is_empty() {
 }
 
 #[test]
-fn the_log_tells_what_the_group_is() {
+fn replay_restores_the_group() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     beat(&mut h, &mut a);

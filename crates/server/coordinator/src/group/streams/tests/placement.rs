@@ -52,7 +52,7 @@ fn standbys_move_to_another_rack() {
 }
 
 #[test]
-fn only_members_of_version_1_hear_of_missing_tags() {
+fn missing_tags_status_requires_version_1() {
     let mut h = harness(0);
     h.shard.streams_settings.rack_tags = ["row", "zone", "hall"].map(str::to_owned).into();
     let mut a = Client { zone: Some("x"), ..Client::new("a", "p") };

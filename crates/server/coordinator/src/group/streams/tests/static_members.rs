@@ -43,7 +43,7 @@ fn a_static_member_in_another_process_causes_a_rebalance() {
 }
 
 #[test]
-fn an_instance_takes_neither_a_running_members_place_nor_its_id() {
+fn static_join_cannot_reuse_a_live_instance_or_member_id() {
     let (mut h, [a, _]) = pair();
     assert_eq!(error(&beat(&mut h, &mut instance("twin"))).0, ErrorCode::UnreleasedInstanceId);
     send(&mut h, a.leaving(-2));

@@ -155,7 +155,7 @@ impl World {
             self.delivery_count_is_bounded(it);
             for offset in it.first_offset..=it.last_offset {
                 self.accepted_records_are_never_delivered_again(offset);
-                self.nobody_else_has(offset, name);
+                self.assert_not_acquired(offset, name);
                 self.held.insert(offset, (name, self.now_ms + self.settings.lock_duration_ms));
                 self.delivered.insert(offset);
             }
@@ -227,11 +227,11 @@ impl World {
             return;
         }
         let changes: Vec<Change> = self.writes.drain(..together).collect();
-        let fate = self.random.below(10);
-        if fate != 0 {
+        let outcome = self.random.below(10);
+        if outcome != 0 {
             self.write(changes.iter().flat_map(|change| change.state_batches.iter().copied()).collect());
         }
-        let persisted = fate > 1;
+        let persisted = outcome > 1;
         for change in changes {
             let accepted = self.accepting.remove(&change.transition).unwrap_or_default();
             if persisted {
@@ -295,10 +295,10 @@ impl World {
         }
         self.start_offset_never_goes_back();
         self.no_record_is_lost();
-        self.rejected_records_are_not_passed_without_a_letter();
+        self.rejected_records_get_a_dead_letter();
     }
 
-    fn rejected_records_are_not_passed_without_a_letter(&self) {
+    fn rejected_records_get_a_dead_letter(&self) {
         let lost = self.rejected.range(..self.partition.start_offset()).find(|offset| !self.dead_letters.contains(offset));
         assert_eq!(lost, None, "seed {}", self.seed);
     }
@@ -308,7 +308,7 @@ impl World {
         assert!(!self.rejected.contains(&offset), "seed {}: {offset} was rejected", self.seed);
     }
 
-    fn nobody_else_has(&self, offset: i64, name: &str) {
+    fn assert_not_acquired(&self, offset: i64, name: &str) {
         // This also applies to the member itself, which would otherwise count the record twice.
         let holder = self.held.get(&offset).filter(|(_, expires_at_ms)| *expires_at_ms > self.now_ms);
         assert!(holder.is_none(), "seed {}: {offset} for {name} is {holder:?}'s", self.seed);
@@ -361,7 +361,7 @@ impl World {
                 }
             }
         }
-        self.rejected_records_are_not_passed_without_a_letter();
+        self.rejected_records_get_a_dead_letter();
         let end = self.log.last().map_or(0, |batch| batch.last_offset + 1);
         assert!(self.partition.start_offset() >= end, "seed {}: {} of {end}", self.seed, self.partition.start_offset());
         for batch in self.log.iter().filter(|batch| !batch.aborted && batch.base_offset >= first_kept) {
@@ -373,8 +373,8 @@ impl World {
 }
 
 #[test]
-fn histories_of_a_share_partition_keep_its_promises() {
-    let test = "broker::share::share_partition::tests::model::histories_of_a_share_partition_keep_its_promises";
+fn random_histories_preserve_share_partition_invariants() {
+    let test = "broker::share::share_partition::tests::model::random_histories_preserve_share_partition_invariants";
     histories::play(test, HISTORIES, |seed| {
         let mut world = World::new(seed);
         for _ in 0..STEPS {

@@ -24,7 +24,7 @@ pub(super) struct Marker {
 
 /// Evidence about transactions at one offset, applied in the order of the variants.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Fact {
+enum TxnEvidence {
     /// Before the offset, all transactions have ended but those of these producers.
     Snapshot(BTreeSet<i64>),
     /// The producer begins a transaction here.
@@ -40,16 +40,16 @@ enum Fact {
 pub(super) fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<BTreeMap<i64, Marker>, StorageError> {
     let lost: Vec<&Range<i64>> = segments.iter().flat_map(|(_, damage)| damage).map(|damage| &damage.offsets).collect();
     let (mut markers, mut open, mut commits) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-    for (offset, fact) in facts(dir, segments)? {
+    for (offset, fact) in collect_evidence(dir, segments)? {
         let mut commit = |(producer_id, (after, producer_epoch)): (i64, (i64, i16))| {
             commits.push((after + 1..offset, Marker { producer_id, producer_epoch, commits: true }));
         };
         match fact {
-            Fact::Snapshot(others) => open.extract_if(.., |producer_id, _| !others.contains(producer_id)).for_each(commit),
-            Fact::Begins(producer_id) => open.remove_entry(&producer_id).into_iter().for_each(&mut commit),
-            Fact::IsOpen(producer_id, producer_epoch) => drop(open.insert(producer_id, (offset, producer_epoch))),
-            Fact::Ends(producer_id) => drop(open.remove(&producer_id)),
-            Fact::Aborts(producer_id) => {
+            TxnEvidence::Snapshot(others) => open.extract_if(.., |producer_id, _| !others.contains(producer_id)).for_each(commit),
+            TxnEvidence::Begins(producer_id) => open.remove_entry(&producer_id).into_iter().for_each(&mut commit),
+            TxnEvidence::IsOpen(producer_id, producer_epoch) => drop(open.insert(producer_id, (offset, producer_epoch))),
+            TxnEvidence::Ends(producer_id) => drop(open.remove(&producer_id)),
+            TxnEvidence::Aborts(producer_id) => {
                 if let Some((_, producer_epoch)) = open.remove(&producer_id).filter(|_| lost.iter().any(|it| it.contains(&offset))) {
                     markers.insert(offset, Marker { producer_id, producer_epoch, commits: false });
                 }
@@ -67,7 +67,7 @@ pub(super) fn lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> R
 }
 
 /// Collects sorted evidence from intact batches, transaction indexes and snapshots.
-fn facts(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, Fact)>, StorageError> {
+fn collect_evidence(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, TxnEvidence)>, StorageError> {
     let (listed, mut aborted, mut facts) = (TxnIndexList::read(dir)?, Vec::new(), Vec::new());
     for (segment, _) in segments {
         if listed.had_more(segment.base_offset(), segment.aborted_count()) {
@@ -76,18 +76,18 @@ fn facts(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, Fa
         segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
         segment.visit_headers(0, |header, control_batch| {
             let (offset, producer_id) = (header.base_offset, header.producer_id);
-            let fact = if header.is_control() { Fact::Ends(producer_id) } else { Fact::IsOpen(producer_id, header.producer_epoch) };
+            let fact = if header.is_control() { TxnEvidence::Ends(producer_id) } else { TxnEvidence::IsOpen(producer_id, header.producer_epoch) };
             facts.extend(header.is_transactional().then_some((offset, fact)));
             // An abort that is in no index belongs to a transaction without records here.
             let is_abort = control_batch.and_then(end_txn_marker).is_some_and(|marker| !marker.commit);
             if is_abort && aborted.binary_search_by_key(&offset, |abort| abort.last_offset).is_err() {
-                facts.push((offset, Fact::Begins(producer_id)));
+                facts.push((offset, TxnEvidence::Begins(producer_id)));
             }
             Ok(true)
         })?;
     }
     for abort in aborted {
-        facts.extend([(abort.first_offset, Fact::Begins(abort.producer_id)), (abort.last_offset, Fact::Aborts(abort.producer_id))]);
+        facts.extend([(abort.first_offset, TxnEvidence::Begins(abort.producer_id)), (abort.last_offset, TxnEvidence::Aborts(abort.producer_id))]);
     }
     for path in fs::list(dir)? {
         let Some(offset) = ProducerState::snapshot_offset(&path) else { continue };
@@ -95,10 +95,10 @@ fn facts(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, Fa
         let Ok(producers) = snapshot_producers(&fs::empty_if_unreadable(|| fs::read(&path))?) else { continue };
         let mut open = BTreeSet::new();
         for (first_offset, it) in producers.iter().filter_map(|it| Some((it.current_txn_first_offset?, it))) {
-            facts.extend([(first_offset, Fact::Begins(it.producer_id)), (offset - 1, Fact::IsOpen(it.producer_id, it.producer_epoch))]);
+            facts.extend([(first_offset, TxnEvidence::Begins(it.producer_id)), (offset - 1, TxnEvidence::IsOpen(it.producer_id, it.producer_epoch))]);
             open.insert(it.producer_id);
         }
-        facts.push((offset, Fact::Snapshot(open)));
+        facts.push((offset, TxnEvidence::Snapshot(open)));
     }
     facts.sort_unstable();
     Ok(facts)

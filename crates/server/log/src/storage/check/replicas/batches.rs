@@ -10,11 +10,11 @@ use super::super::CheckedLog;
 use super::{Replica, records};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::scan::{Headers, Located, Next};
+use crate::storage::scan::{Headers, LocatedHeader, NextHeader};
 use crate::storage::segment::{LOG_SUFFIX, segment_path};
 
 /// The number of headers that are read at a time.
-const AHEAD: usize = 1024;
+const READ_AHEAD: usize = 1024;
 
 /// The batches of a replica from its log start offset to its last valid batch.
 pub(super) struct ReplicaBatches<'a> {
@@ -25,7 +25,7 @@ pub(super) struct ReplicaBatches<'a> {
     segments: VecDeque<i64>,
     open: Option<OpenSegment>,
     /// The next headers, all of the open segment.
-    ahead: VecDeque<Located>,
+    ahead: VecDeque<LocatedHeader>,
     next_offset: i64,
 }
 
@@ -107,8 +107,8 @@ impl<'a> ReplicaBatches<'a> {
         if let Some(segment) = &mut self.open {
             let mut headers = Headers::new(&segment.file, &segment.path, segment.position, segment.size);
             // The check of this log has reported unreadable bytes, and its end lies before them.
-            while self.ahead.len() < AHEAD
-                && let Next::Batch(batch) = headers.next()?
+            while self.ahead.len() < READ_AHEAD
+                && let NextHeader::Batch(batch) = headers.next()?
             {
                 segment.position = batch.position + batch.header.size_bytes() as u64;
                 self.ahead.push_back(batch);

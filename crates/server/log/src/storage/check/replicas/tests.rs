@@ -105,7 +105,7 @@ fn equal_replicas_may_have_different_segments_and_beginnings() {
 }
 
 #[test]
-fn another_record_is_found_with_its_place() {
+fn a_differing_record_is_reported_with_its_position() {
     let (one, two) = (Node::with(WHOLE), Node::with(WHOLE));
     let other = Node::with(&[(0, "a"), (0, "b"), (1, "x"), (1, "d"), (1, "e")]);
     let found = compared(&[&one, &other, &two]);
@@ -127,7 +127,7 @@ fn a_difference_above_the_high_watermark_is_a_fault_in_the_same_epoch() {
 }
 
 #[test]
-fn the_tail_of_a_deposed_leader_is_no_fault_unless_it_was_committed() {
+fn a_deposed_leaders_tail_is_a_fault_only_if_committed() {
     let leader = Node::with(&[(0, "a"), (2, "b"), (2, "c")]);
     let follower = Node::with(&[(0, "a"), (2, "b"), (2, "c")]);
     let deposed = Node::with(&[(0, "a"), (1, "x"), (1, "y"), (1, "z")]).committed_to(2);
@@ -163,7 +163,7 @@ fn a_missing_segment_is_on_the_other_nodes() {
 }
 
 #[test]
-fn a_replica_that_ends_earlier_is_no_fault() {
+fn a_shorter_replica_is_not_a_fault() {
     let (whole, short) = (Node::with(WHOLE), Node::with(&WHOLE[..3]));
     let expected = "t-0 on node 3 ends at offset 6, and on nodes 1 and 2 at 10: it fetches the rest when the nodes run";
     assert_eq!(only(&[&whole, &whole, &short]), note(expected));
@@ -193,7 +193,7 @@ fn cleaned(node: Node) -> Node {
 }
 
 #[test]
-fn compaction_on_one_node_only_is_no_difference() {
+fn compaction_on_only_one_node_is_not_reported() {
     let (whole, cleaned) = (compacted_node("value"), cleaned(compacted_node("value")));
     let size = |node: &Node| {
         let paths = fs::list(&node.fixture.options().dir).expect("listed");
@@ -205,7 +205,7 @@ fn compaction_on_one_node_only_is_no_difference() {
 }
 
 #[test]
-fn a_copy_of_a_compacted_log_is_no_difference() {
+fn a_copy_of_a_compacted_log_is_not_reported() {
     // All their batches lie in the active segment.
     let copy_of = |node: &Node| {
         let (fixture, source) = (compacted(1 << 20), node.fixture.open());
@@ -235,7 +235,7 @@ fn records_that_compaction_left_must_be_the_same() {
 }
 
 #[test]
-fn compaction_explains_no_gap_behind_the_cleaned_part() {
+fn a_gap_after_the_cleaned_offset_is_reported() {
     let (whole, lacking) = (cleaned(compacted_node("value")), cleaned(compacted_node("value")));
     assert_eq!(lacking.check().compacted_to, 20);
     lacking.damage(20, |content| {

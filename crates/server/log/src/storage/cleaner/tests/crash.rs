@@ -136,7 +136,7 @@ fn copy(of: &Fixture) -> Fixture {
 }
 
 #[test]
-fn a_recovery_cut_off_anywhere_is_finished_by_the_next() {
+fn an_interrupted_recovery_is_finished_by_the_next() {
     let mut seen = 0;
     for operations in 0.. {
         let (fixture, log) = history();

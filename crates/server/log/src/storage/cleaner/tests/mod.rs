@@ -28,7 +28,7 @@ pub(in crate::storage) fn compacted(segment_bytes: i32) -> Fixture {
 }
 
 /// Runs one round with a map of `memory_bytes`, as a broker's thread does.
-pub(in crate::storage) fn clean_within(log: &Log, clock: &ManualClock, memory_bytes: u64) -> Result<Round, CleanError> {
+pub(in crate::storage) fn clean_within(log: &Log, clock: &ManualClock, memory_bytes: u64) -> Result<RoundResult, CleanError> {
     let config = CleanerConfig { dedupe_buffer_size_bytes: memory_bytes, ..CleanerConfig::default() };
     let cleaner = Cleaner { config: &config, throttle: &Throttle::new(), clock, stopping: &AtomicBool::new(false) };
     let found = cleanable(log, clock.now_ms())?;
@@ -203,7 +203,7 @@ fn the_last_record_of_each_key_stays_at_its_offset() {
 }
 
 #[test]
-fn tombstones_stay_for_their_time_then_go() {
+fn tombstones_are_removed_after_delete_retention() {
     let fixture = compacted(400);
     let log = fixture.open();
     put(&log, 0, &[("gone", Some("value")), ("kept", Some("value"))]);
@@ -267,7 +267,7 @@ fn an_emptied_last_batch_still_remembers_its_producer() {
 }
 
 #[test]
-fn a_repeat_is_recognised_after_compaction_and_a_restart_in_either_order() {
+fn duplicates_are_detected_after_compaction_and_restart() {
     for restarts_first in [false, true] {
         let fixture = compacted(400);
         let mut log = fixture.open();
@@ -448,7 +448,7 @@ fn a_batch_with_more_keys_than_the_map_does_not_stop_the_cleaner() {
 }
 
 #[test]
-fn a_batch_that_cannot_be_read_is_never_written_anew() {
+fn an_unreadable_batch_is_never_rewritten() {
     let fixture = compacted(4000);
     let log = fixture.open();
     put(&log, 0, &[("k", Some("0")), ("a", Some("0"))]);
@@ -488,7 +488,7 @@ fn a_truncation_during_a_round_leaves_the_segments_alone() {
 }
 
 #[test]
-fn grouped_segments_fit_one() {
+fn each_group_fits_into_one_segment() {
     let fixture = compacted(1000);
     let log = fixture.open();
     for n in 0..20 {
@@ -507,7 +507,7 @@ fn grouped_segments_fit_one() {
 }
 
 #[test]
-fn the_time_of_the_last_change_is_that_of_the_originals() {
+fn compaction_preserves_the_modification_time() {
     let fixture = compacted(4000);
     let log = fixture.open();
     put(&log, 0, &[("k", Some("0"))]);
@@ -520,7 +520,7 @@ fn the_time_of_the_last_change_is_that_of_the_originals() {
 }
 
 #[test]
-fn a_slow_budget_does_not_delay_an_abort() {
+fn throttling_does_not_delay_an_abort() {
     let fixture = compacted(4000);
     let log = fixture.open();
     put(&log, 0, &[("k", Some("0"))]);

@@ -12,12 +12,12 @@ const TOPIC_ID: Uuid = Uuid::from_u128(23);
 
 /// Counts a log's sync requests without executing them.
 #[derive(Default)]
-struct Asked {
+struct CountingSyncer {
     syncs: AtomicU64,
     delays_ms: Mutex<Vec<u64>>,
 }
 
-impl Syncer for Asked {
+impl Syncer for CountingSyncer {
     fn sync_soon(&self) {
         self.syncs.fetch_add(1, Ordering::Relaxed);
     }
@@ -35,8 +35,8 @@ fn open_on(disk: &Disk, config: LogConfig) -> Log {
     Log::open(LogOptions { dir: disk.dir().join("t-0"), topic_id: Some(TOPIC_ID), ..Fixture::new(config).options() }).expect("opened")
 }
 
-fn with_syncer(log: Log) -> (Log, Arc<Asked>) {
-    let asked = Arc::<Asked>::default();
+fn with_syncer(log: Log) -> (Log, Arc<CountingSyncer>) {
+    let asked = Arc::<CountingSyncer>::default();
     log.sync_by(Arc::clone(&asked) as _);
     (log, asked)
 }
@@ -60,7 +60,7 @@ fn survivors(disk: &Disk, log: Log, random: &mut Random) -> i64 {
 }
 
 #[test]
-fn appends_share_a_sync_and_count_only_after_it() {
+fn appends_share_a_sync_and_commit_only_after_it() {
     let fixture = Fixture::new(every(1));
     let (log, asked) = with_syncer(fixture.open());
     assert_eq!([append(&log), append(&log), append(&log), log.settled_end_offset()], [0; 4]);
@@ -74,7 +74,7 @@ fn appends_share_a_sync_and_count_only_after_it() {
 }
 
 #[test]
-fn fewer_records_than_flush_messages_count_without_a_sync() {
+fn fewer_records_than_flush_messages_commit_without_a_sync() {
     let fixture = Fixture::new(every(3));
     let (log, _) = with_syncer(fixture.open());
     assert_eq!([append(&log), append(&log), append(&log), append(&log)], [1, 2, 2, 2]);
@@ -83,7 +83,7 @@ fn fewer_records_than_flush_messages_count_without_a_sync() {
 }
 
 #[test]
-fn a_power_cut_takes_no_committed_record() {
+fn a_power_cut_loses_no_committed_record() {
     let mut lost_others = 0;
     for seed in 0..100 {
         let (disk, mut random) = (Disk::new(), Random::new(seed));
@@ -138,7 +138,7 @@ fn a_sync_that_fails_at_any_step_commits_nothing() {
 }
 
 #[test]
-fn a_sync_fails_if_another_thread_was_told_of_a_lost_write() {
+fn a_sync_fails_after_another_threads_sync_failed() {
     let fixture = Fixture::new(every(1));
     let (log, _) = with_syncer(fixture.open());
     append(&log);

@@ -147,7 +147,7 @@ fn consumers_see_nothing_above_the_high_watermark() {
 }
 
 #[test]
-fn max_bytes_is_obeyed_but_for_the_first_batch() {
+fn only_the_first_batch_may_exceed_max_bytes() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
     let size = produce(&log, &plain_batch(START_MS, &["0123456789"])).size_bytes;
@@ -284,7 +284,7 @@ fn retention_deletes_whole_old_segments_and_unlinks_them_later() {
 }
 
 #[test]
-fn what_is_stamped_while_the_clock_jumps_is_found_by_time_and_kept_by_its_stamp() {
+fn timestamp_lookup_and_retention_survive_clock_jumps() {
     const HOUR_MS: i64 = 60 * 60 * 1000;
     let fixture =
         Fixture::new(LogConfig { message_timestamp_type: TimestampType::LogAppendTime, retention_ms: 10 * HOUR_MS, ..small_segments() });
@@ -442,7 +442,7 @@ fn a_clean_stop_leaves_nothing_to_recover() {
 }
 
 #[test]
-fn a_batch_that_is_sent_again_after_a_crash_is_known() {
+fn a_duplicate_batch_is_detected_after_a_crash() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
     for n in 0..7 {
@@ -459,7 +459,7 @@ fn a_batch_that_is_sent_again_after_a_crash_is_known() {
 }
 
 #[test]
-fn each_of_the_last_five_batches_is_known_after_a_clean_stop() {
+fn the_last_five_batches_are_deduplicated_after_a_clean_stop() {
     let fixture = Fixture::new(small_segments());
     let log = fixture.open();
     let batches: Vec<_> = (0..5).map(|number| idempotent_batch(7, 2 * number, false, &["a", "b"])).collect();
@@ -509,7 +509,7 @@ fn a_torn_tail_is_cut_wherever_the_write_stopped() {
 }
 
 #[test]
-fn corruption_inside_cuts_all_that_follows() {
+fn recovery_truncates_at_the_first_corruption() {
     let fixture = Fixture::new(small_segments());
     let log = fixture.open();
     for n in 0..20 {
@@ -634,7 +634,7 @@ fn the_topic_id_and_the_epoch_are_durable_with_the_first_record_or_flush() {
 }
 
 #[test]
-fn leader_epochs_that_cannot_be_understood_are_read_from_the_log() {
+fn malformed_leader_epochs_are_rebuilt_from_the_log() {
     for had_clean_shutdown in [true, false] {
         let fixture = Fixture::new(LogConfig::default());
         let log = fixture.open();
@@ -712,7 +712,7 @@ fn an_empty_log_without_topic_id_adopts_one() {
 }
 
 #[test]
-fn what_is_stored_is_what_was_sent_but_for_offset_and_epoch() {
+fn an_append_changes_only_the_offset_and_epoch() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
     produce(&log, &plain_batch(START_MS, &["first"]));
@@ -725,7 +725,7 @@ fn what_is_stored_is_what_was_sent_but_for_offset_and_epoch() {
 }
 
 #[test]
-fn messages_of_old_formats_are_refused_not_cut() {
+fn old_message_formats_are_rejected_not_truncated() {
     let fixture = Fixture::new(LogConfig::default());
     let dir = fixture.options().dir;
     fs::create_dir_all(&dir).expect("created");
@@ -745,7 +745,7 @@ fn messages_of_old_formats_are_refused_not_cut() {
 
 /// Reads in parallel with appends, rolls and retention return whole batches in order.
 #[test]
-fn readers_run_beside_the_writer() {
+fn reads_run_concurrently_with_writes() {
     let config =
         LogConfig { segment_bytes: 2000, index_interval_bytes: 100, retention_ms: -1, retention_bytes: 50_000, ..LogConfig::default() };
     let fixture = Fixture::new(config);

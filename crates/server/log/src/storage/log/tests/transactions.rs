@@ -113,7 +113,7 @@ fn a_batch_waits_for_those_before_it_to_be_verified() {
 }
 
 #[test]
-fn zombies_are_told_so_before_they_are_verified() {
+fn zombies_are_fenced_before_verification() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
     end(&log, &marker(1, 4, 1, false), 2).expect("marker");
@@ -123,7 +123,7 @@ fn zombies_are_told_so_before_they_are_verified() {
 }
 
 #[test]
-fn a_late_marker_is_told_from_a_repeated_one() {
+fn a_late_marker_is_distinguished_from_a_retried_one() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
     let guard = log.maybe_begin_verification(1, 4, 0, true).expect("begun");

@@ -1,0 +1,40 @@
+//! A snapshot of the load at which the balancer converged.
+//!
+//! A plan stops right at its thresholds, so fluctuating load would keep producing marginal moves. A
+//! converged balancer therefore checks for skew again only after a significant change.
+
+use crate::band::TINY_BYTES;
+use crate::layout::Layout;
+use crate::leaders;
+use crate::reasons::{Cause, Measure};
+
+#[derive(Debug)]
+pub(crate) struct ConvergedState {
+    /// Each broker's id, its rack, and why it is excluded from balancing.
+    brokers: Vec<(i32, Option<usize>, Option<Cause>)>,
+    /// The number of partitions that may not be copied.
+    barred: usize,
+    /// Each load, and the absolute change that is always ignored.
+    loads: Vec<(i64, i64)>,
+}
+
+impl ConvergedState {
+    pub(crate) fn of(layout: &Layout<'_>) -> ConvergedState {
+        let mut loads: Vec<(i64, i64)> = leaders::present_loads(layout, Measure::LeaderTraffic).into_iter().map(|it| (it, TINY_BYTES)).collect();
+        for (measure, floor) in [(Measure::Bytes, TINY_BYTES), (Measure::Traffic, TINY_BYTES), (Measure::Replicas, 0)] {
+            loads.extend((0..layout.nodes.len()).map(|node| (layout.load_of(node, measure), floor)));
+        }
+        for space in layout.spaces.iter().filter(|it| it.is_open) {
+            loads.extend([(space.capacity, TINY_BYTES), (space.capacity - space.free, TINY_BYTES)]);
+        }
+        let barred = (0..layout.parts.len()).filter(|at| layout.parts[*at].exemption.is_some() || layout.move_blocker(*at).is_some()).count();
+        ConvergedState { brokers: layout.nodes.iter().map(|it| (it.id, it.rack, it.obstacle)).collect(), barred, loads }
+    }
+
+    /// Returns whether the cluster is unchanged, except for load changes of at most 10 %.
+    pub(crate) fn still_holds(&self, now: &ConvergedState) -> bool {
+        let is_like = |(then, now): (&(i64, i64), &(i64, i64))| (then.0 - now.0).abs() <= then.0 / 10 + then.1;
+        (&self.brokers, self.barred, self.loads.len()) == (&now.brokers, now.barred, now.loads.len())
+            && self.loads.iter().zip(&now.loads).all(is_like)
+    }
+}

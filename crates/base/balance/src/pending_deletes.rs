@@ -1,0 +1,74 @@
+//! Tracks the disk space of moved replicas whose files are not deleted yet.
+//!
+//! A broker deletes them a minute later. A planner that trusted the reported usage would keep
+//! moving replicas off the volume until the broker is empty.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::band::TINY_BYTES;
+use crate::cluster::Cluster;
+use crate::planner::Move;
+use crate::reasons::{Measure, Reason};
+use crate::volume::{self, DiskLimit, Volume};
+
+/// How long after a broker's last outgoing move its old files may remain.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A broker and the first directory of one of its volumes.
+pub(crate) type VolumeKey = (i32, String);
+
+#[derive(Debug)]
+struct MovedBytes {
+    /// The bytes on the volume that belonged to no replica before the first move.
+    other: u64,
+    /// The bytes that have left, or are leaving.
+    moved: u64,
+    until: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct PendingDeletes(BTreeMap<VolumeKey, MovedBytes>);
+
+fn other(volume: &Volume) -> u64 {
+    volume.total.saturating_sub(volume.usable).saturating_sub(volume.held)
+}
+
+impl PendingDeletes {
+    /// Records the start of a move, for the volumes whose free space may affect the next plan.
+    pub(crate) fn note(&mut self, now: Duration, cluster: &Cluster, at: usize, one: &Move, limit: DiskLimit) {
+        for &id in one.from.iter().filter(|id| !one.to.contains(id) || one.copies.iter().any(|it| it.broker == **id)) {
+            let volumes = volume::volumes(cluster.directories(id));
+            for (volume, directories) in volumes.iter().filter(|(it, _)| volumes.len() > 1 || it.room_up_to(limit.target_percent()) < 0) {
+                let matters =
+                    volume.room_up_to(limit.target_percent()) < 0 || matches!(one.reason, Reason::Skew(Measure::Directories) | Reason::Resumed);
+                let stored = directories.iter().flat_map(|it| &it.replicas).find(|it| it.partition == at && !it.is_future);
+                if let Some(stored) = stored.filter(|_| matters) {
+                    let fresh = MovedBytes { other: other(volume), moved: 0, until: now + DELETION_TIMEOUT };
+                    let account = self.0.entry((id, directories[0].path.clone())).or_insert(fresh);
+                    account.moved = account.moved.saturating_add(stored.size);
+                }
+            }
+        }
+    }
+
+    /// Returns the bytes that each volume has yet to free. `is_source` says whether a broker has a
+    /// replica of a partition that is still moving.
+    pub(crate) fn update(&mut self, now: Duration, cluster: &Cluster, is_source: impl Fn(i32) -> bool) -> BTreeMap<VolumeKey, u64> {
+        let mut left = BTreeMap::new();
+        self.0.retain(|place @ (id, path), account| {
+            if is_source(*id) {
+                account.until = now + DELETION_TIMEOUT;
+            }
+            let volumes = volume::volumes(cluster.directories(*id));
+            let volume = volumes.iter().find(|(_, directories)| directories[0].path == *path).filter(|_| account.until > now);
+            // Newly produced data counts as replica bytes, so it does not affect this estimate.
+            let bytes = volume.map_or(0, |(volume, _)| other(volume).saturating_sub(account.other).min(account.moved));
+            if bytes > (account.moved / 50).max(TINY_BYTES.unsigned_abs()) {
+                left.insert(place.clone(), bytes);
+            }
+            account.until > now
+        });
+        left
+    }
+}

@@ -1,0 +1,131 @@
+//! Co-located services, which `ottla serve --with NAME` runs in [`child`] processes of the broker.
+//! The executable passes their list to the node, so the node's crate depends on none of them.
+
+pub mod child;
+pub mod messages;
+
+use std::collections::BTreeMap;
+
+use ottla_security::secret::Secret;
+
+use crate::cluster_users::ClusterUsers;
+use crate::endpoint::Pending;
+use crate::logins::Users;
+use crate::rest_config::securing;
+use crate::variables;
+
+type Properties = BTreeMap<String, String>;
+
+#[derive(Clone, Copy, Debug)]
+pub struct ColocatedService {
+    pub name: &'static str,
+    pub default_port: u16,
+    /// Whether it listens on localhost by default, even if the node listens on other addresses.
+    pub stays_on_localhost: bool,
+    /// Whether `--with all` starts it.
+    pub is_in_all: bool,
+    /// Whether its runtime has a thread for each processor. Otherwise it has one.
+    pub is_parallel: bool,
+    /// The environment variable with the JVM options of the equivalent Java service.
+    pub java_options: Option<&'static str>,
+    /// Starts the service on the current runtime, and returns when it is ready for clients. Name a
+    /// function that is not inlined: a closure would be compiled in the program, with the whole service.
+    pub start: fn(ServiceContext) -> Pending<'static, Result<Running, String>>,
+}
+
+/// The settings that a node passes to a co-located service.
+#[derive(Clone, Default)]
+pub struct ServiceContext {
+    pub bootstrap_servers: String,
+    /// The `HOST:PORT` on which it listens. An empty host means all addresses.
+    pub listen: String,
+    /// Set if the broker runs with `--secure`.
+    pub security: Option<Security>,
+    /// The user's properties for this service. They take precedence.
+    pub properties: Properties,
+    /// Whether the service reads the variables of its container image.
+    pub in_container: bool,
+    /// The URLs of the services that have started before this one, by their names.
+    pub siblings: Properties,
+    /// The internal topics of those services.
+    pub sibling_topics: Vec<String>,
+    /// The token from [`Ready`], if the service is being restarted.
+    pub token: Option<Secret>,
+}
+
+impl ServiceContext {
+    /// Returns the local URL of another co-located service.
+    pub fn sibling(&self, name: &str) -> Option<String> {
+        Some(self.siblings.get(name)?.replace("://0.0.0.0:", "://localhost:").replace("://[::]:", "://localhost:"))
+    }
+
+    /// Returns the value of `listeners`.
+    pub fn listener(&self) -> String {
+        // Nobody outside a container reaches its loopback address.
+        let listen = self.listen.strip_prefix("localhost").filter(|_| self.in_container).unwrap_or(&self.listen);
+        format!("{}://{listen}", if self.security.is_some() { "https" } else { "http" })
+    }
+
+    /// Returns the properties from environment variables with `prefix`; only read in a container.
+    pub fn variables(&self, name: &str, prefix: &str) -> anyhow::Result<Properties> {
+        if self.in_container {
+            return Ok(variables::properties(prefix));
+        }
+        if self.security.is_none() {
+            securing::check_unread_variables(prefix, &self.properties, &format!("set its key with --override {name}.KEY=VALUE"))?;
+        }
+        Ok(Properties::new())
+    }
+
+    /// Returns who may log in under `--secure`, unless the service's properties name others.
+    pub fn users(&self) -> anyhow::Result<Option<Users>> {
+        let Some(Security { client, rules, user, password, .. }) = &self.security else { return Ok(None) };
+        let (mut users, mut client) = (Users::default(), client.clone());
+        client.insert("bootstrap.servers".to_owned(), self.bootstrap_servers.clone());
+        users.add(user, password.clone());
+        users.add_cluster(ClusterUsers::new(client, rules)?);
+        Ok(Some(users))
+    }
+}
+
+/// The security settings that a service inherits from its broker.
+#[derive(Clone)]
+pub struct Security {
+    /// The properties of a client of the broker.
+    pub client: Properties,
+    /// The `ssl.*` properties of the service's port.
+    pub tls: Properties,
+    /// The properties of the broker's authorizer.
+    pub rules: Properties,
+    /// The admin user as which the service authenticates.
+    pub user: String,
+    pub password: Secret,
+}
+
+/// What a service reports when it is ready for clients.
+#[derive(Clone, Debug, Default)]
+pub struct Ready {
+    /// The startup message for standard output.
+    pub line: String,
+    /// The URL of its first port.
+    pub url: String,
+    /// The topics in which it keeps its state.
+    pub topics: Vec<String>,
+    /// The access token in its URL, which must stay valid across restarts.
+    pub token: Option<Secret>,
+}
+
+pub struct Running {
+    pub ready: Ready,
+    /// Resolves to the reason when the service fails.
+    pub failed: Pending<'static, String>,
+    /// Stops the service when it is awaited.
+    pub stop: Pending<'static, ()>,
+}
+
+impl Running {
+    /// Wraps a service that runs until it is stopped.
+    pub fn until_stopped(ready: Ready, stop: Pending<'static, ()>) -> Running {
+        Running { ready, failed: Box::pin(std::future::pending()), stop }
+    }
+}

@@ -1,0 +1,177 @@
+//! Connection slots: the server's connection limit and its eviction policy.
+//!
+//! Invariant: idle connections cannot lock out new clients. A full server evicts an idle one:
+//! unauthenticated first, then from the address with the most connections, then the oldest.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
+
+use crate::shares::{ClientKey, Share};
+
+/// How long an idle connection is safe from eviction. A kubelet's default probe timeout is 1 s.
+const GRACE: Duration = Duration::from_millis(100);
+
+struct SlotState {
+    holder: ClientKey,
+    is_admitted: bool,
+    /// The requests in progress.
+    requests: usize,
+    idle_since: Instant,
+    must_leave: watch::Sender<bool>,
+}
+
+#[derive(Default)]
+struct SlotTable {
+    by_number: HashMap<u64, SlotState>,
+    unauthenticated: usize,
+    next: u64,
+}
+
+pub(super) struct ConnectionSlots {
+    limit: usize,
+    max_unauthenticated: usize,
+    occupants: Mutex<SlotTable>,
+    freed: Notify,
+}
+
+pub(super) struct Slot {
+    pool: Arc<ConnectionSlots>,
+    number: u64,
+    must_leave: watch::Receiver<bool>,
+}
+
+/// Marks a connection as busy, until the response has ended.
+pub(super) struct Lease {
+    slot: Arc<Slot>,
+    _share: Option<Share>,
+}
+
+impl ConnectionSlots {
+    pub(super) fn new(limit: usize, max_unauthenticated: usize) -> Arc<ConnectionSlots> {
+        Arc::new(ConnectionSlots { limit, max_unauthenticated, occupants: Mutex::default(), freed: Notify::new() })
+    }
+
+    /// Waits for a free slot, evicting an idle connection if possible.
+    pub(super) async fn take(self: &Arc<Self>, address: IpAddr) -> Arc<Slot> {
+        loop {
+            let freed = self.freed.notified();
+            {
+                let mut occupants = self.occupants.lock();
+                let is_full = occupants.by_number.len() >= self.limit;
+                if !is_full && occupants.unauthenticated < self.max_unauthenticated {
+                    let (number, (must_leave, told)) = (occupants.next, watch::channel(false));
+                    let holder = ClientKey::at(address);
+                    occupants
+                        .by_number
+                        .insert(number, SlotState { holder, is_admitted: false, requests: 0, idle_since: Instant::now(), must_leave });
+                    (occupants.next, occupants.unauthenticated) = (number + 1, occupants.unauthenticated + 1);
+                    return Arc::new(Slot { pool: Arc::clone(self), number, must_leave: told });
+                }
+                occupants.evict_idle(is_full, &ClientKey::at(address));
+            }
+            let _ = timeout(GRACE / 4, freed).await;
+        }
+    }
+}
+
+impl SlotTable {
+    fn evict_idle(&self, is_full: bool, newcomer: &ClientKey) {
+        let idle = || self.by_number.values().filter(|it| it.requests == 0 && !*it.must_leave.borrow());
+        // A few new unauthenticated connections are probably just about to send a request.
+        let are_many = self.unauthenticated * 8 > self.by_number.len();
+        let is_silent = |it: &SlotState| !it.is_admitted && it.idle_since.elapsed() > GRACE * 10;
+        let of_admitted = is_full && !are_many && !idle().any(is_silent) && idle().any(|it| it.is_admitted);
+        let candidates = || idle().filter(|it| it.is_admitted == of_admitted);
+        let mut counts = HashMap::<&ClientKey, usize>::new();
+        candidates().for_each(|it| *counts.entry(&it.holder).or_default() += 1);
+        let chosen = candidates().max_by_key(|it| (counts[&it.holder], std::cmp::Reverse(it.idle_since)));
+        // Otherwise one address could keep all connections by using each of them often.
+        let has_too_many = |it: &SlotState| it.is_admitted && counts[&it.holder] > counts.get(newcomer).map_or(1, |own| own + 1);
+        if let Some(chosen) = chosen.filter(|it| it.idle_since.elapsed() >= GRACE || has_too_many(it)) {
+            chosen.must_leave.send_replace(true);
+        }
+    }
+}
+
+impl Slot {
+    /// Waits until the connection is evicted.
+    pub(super) async fn must_leave(&self) {
+        let _ = self.must_leave.clone().wait_for(|must| *must).await;
+    }
+
+    fn with<T: Default>(&self, work: impl FnOnce(&mut SlotState) -> T) -> T {
+        self.pool.occupants.lock().by_number.get_mut(&self.number).map(work).unwrap_or_default()
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.with(|it| it.requests > 0)
+    }
+
+    pub(super) fn is_admitted(&self) -> bool {
+        self.with(|it| it.is_admitted)
+    }
+
+    /// Begins a request. `admits` marks the connection as admitted: the request passed all checks.
+    pub(super) fn lease(self: &Arc<Self>, admits: bool, share: Option<Share>) -> Lease {
+        let SlotTable { by_number, unauthenticated, .. } = &mut *self.pool.occupants.lock();
+        if let Some(own) = by_number.get_mut(&self.number) {
+            own.requests += 1;
+            if admits && !std::mem::replace(&mut own.is_admitted, true) {
+                *unauthenticated -= 1;
+                self.pool.freed.notify_waiters();
+            }
+        }
+        Lease { slot: Arc::clone(self), _share: share }
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.slot.with(|own| {
+            own.requests -= 1;
+            // Probe requests do not reset an unauthenticated connection's idle time.
+            if own.is_admitted {
+                own.idle_since = Instant::now();
+            }
+        });
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let mut occupants = self.pool.occupants.lock();
+        if occupants.by_number.remove(&self.number).is_some_and(|own| !own.is_admitted) {
+            occupants.unauthenticated -= 1;
+        }
+        self.pool.freed.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn evicts_oldest_idle_connection_of_busiest_address() {
+        let (pool, mut held) = (ConnectionSlots::new(5, 5), Vec::new());
+        for address in ["10.0.0.1", "10.0.0.1", "10.0.0.2", "10.0.0.1", "10.0.0.1"] {
+            held.push(pool.take(address.parse().unwrap()).await);
+            tokio::time::advance(GRACE).await;
+        }
+        let _busy = held[0].lease(true, None);
+        drop(held[1].lease(true, None));
+        tokio::select! {
+            _ = pool.take("10.0.0.3".parse().unwrap()) => panic!("there is no room yet"),
+            () = held[3].must_leave() => {}
+        }
+        assert_eq!(held.iter().filter(|slot| *slot.must_leave.borrow()).count(), 1);
+        held.remove(3);
+        pool.take("10.0.0.3".parse().unwrap()).await;
+    }
+}

@@ -1,0 +1,116 @@
+//! Escapes untrusted text for terminals, shells and spreadsheets.
+//!
+//! Clients choose the group names, client ids and record bytes that administrators view.
+
+use std::borrow::Cow;
+use std::fmt::Write;
+
+/// Returns whether a terminal acts on a character instead of showing it. Such characters are the
+/// controls (C0, DEL and C1), the separators of lines, and those that set the direction of text.
+pub fn is_terminal_control(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Appends a character's escape. The escapes are JSON's, so escaped JSON keeps its meaning.
+fn push_escape(out: &mut String, character: char) {
+    match character {
+        '\n' => out.push_str("\\n"),
+        '\r' => out.push_str("\\r"),
+        '\t' => out.push_str("\\t"),
+        _ => _ = write!(out, "\\u{:04x}", u32::from(character)),
+    }
+}
+
+/// Replaces terminal control characters with escapes such as `\u001b`, except those in `kept`.
+pub fn escaped<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
+    let needs_escape = |character: char| is_terminal_control(character) && !kept.contains(&character);
+    if !text.contains(needs_escape) {
+        return text.into();
+    }
+    let mut out = String::with_capacity(text.len() + 8);
+    for character in text.chars() {
+        if needs_escape(character) { push_escape(&mut out, character) } else { out.push(character) }
+    }
+    out.into()
+}
+
+/// Escapes line breaks and other terminal control characters, except tabs.
+pub fn line(text: &str) -> Cow<'_, str> {
+    escaped(text, &['\t'])
+}
+
+/// Returns the string as one shell word, quoted if necessary.
+pub fn shell_word(text: &str) -> String {
+    // In zsh, a word that begins with `=` stands for the path of a program.
+    let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "-_.,:=/@".contains(letter)) && !text.starts_with('=');
+    if is_plain && !text.is_empty() { text.to_owned() } else { shell_quoted(text) }
+}
+
+/// Returns the text in a shell's quotes.
+pub fn shell_quoted(text: &str) -> String {
+    if !text.contains(is_terminal_control) {
+        // A backslash stands outside the quotes, because fish gives it a meaning inside them.
+        let quoted = |character| if matches!(character, '\'' | '\\') { format!("'\\{character}'") } else { String::from(character) };
+        return format!("'{}'", text.chars().map(quoted).collect::<String>());
+    }
+    // Only bash and zsh read this form. It has no quote inside, so other shells run nothing either.
+    let mut word = "$'".to_owned();
+    for character in text.chars() {
+        if is_terminal_control(character) || matches!(character, '\'' | '\\') {
+            for byte in character.encode_utf8(&mut [0; 4]).bytes() {
+                let _ = write!(word, "\\x{byte:02x}");
+            }
+        } else {
+            word.push(character);
+        }
+    }
+    word + "'"
+}
+
+/// Returns whether a reader of CSV removes this character from the ends of a field.
+fn is_blank(character: char) -> bool {
+    character.is_whitespace() || character == '\u{feff}'
+}
+
+/// Escapes a name for a CSV cell. A name that looks like a formula, or would not survive CSV
+/// parsing, gets a leading apostrophe and escapes.
+pub fn cell(name: &str) -> Cow<'_, str> {
+    let is_formula = name.trim_start_matches('\'').starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+    let looks_escaped = name.starts_with('\'') && name.contains('\\');
+    if !(is_formula || looks_escaped || name.contains(is_terminal_control) || name.trim_matches(is_blank) != name) {
+        return name.into();
+    }
+    let mut text = "'".to_owned();
+    for (at, character) in name.char_indices() {
+        let is_at_an_end = at == 0 || at + character.len_utf8() == name.len();
+        match character {
+            '\\' => text.push_str(r"\\"),
+            _ if is_terminal_control(character) || (is_at_an_end && is_blank(character)) => push_escape(&mut text, character),
+            _ => text.push(character),
+        }
+    }
+    text.into()
+}
+
+/// The inverse of [`cell`]. Any other string is returned unchanged.
+pub fn name_in_cell(text: &str) -> String {
+    text.strip_prefix('\'').and_then(unescaped).filter(|name| cell(name) == text).unwrap_or_else(|| text.to_owned())
+}
+
+fn unescaped(text: &str) -> Option<String> {
+    let mut name = String::new();
+    let mut characters = text.chars();
+    while let Some(character) = characters.next() {
+        name.push(match character {
+            '\\' => match characters.next()? {
+                'n' => '\n',
+                'r' => '\r',
+                't' => '\t',
+                'u' => char::from_u32(u32::from_str_radix(&characters.by_ref().take(4).collect::<String>(), 16).ok()?)?,
+                other => other,
+            },
+            other => other,
+        });
+    }
+    Some(name)
+}

@@ -1,0 +1,213 @@
+//! Initializes positions from committed offsets or by a reset, and detects log truncation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use ottla_wire::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+
+use super::{PartitionRequest, Driver};
+use crate::consumer::settings::OffsetReset;
+use crate::consumer::state::Prerequisite;
+use crate::consumer::{ConsumerError, OffsetAndMetadata, Shared, seek_target};
+use crate::error::ClientError;
+use crate::pool::Use;
+use crate::retry::{Recovery, recovery};
+
+/// The first version of OffsetForLeaderEpoch that consumers may use.
+const FIRST_EPOCH_VERSION: i16 = 3;
+
+impl Driver {
+    pub(super) fn finish_committed(&mut self, asked: Vec<PartitionRequest>, result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError>) {
+        if let Err(error) = &result {
+            self.recover(error, None);
+        }
+        let shared = Arc::clone(&self.shared);
+        let mut failure = None;
+        let mut state = shared.state();
+        for asked in asked {
+            let Some(assigned) = state.current(&asked.partition, asked.serial) else { continue };
+            assigned.asked = false;
+            if asked.is_superseded(assigned) {
+                continue;
+            }
+            match &result {
+                Ok(found) => {
+                    assigned.succeeded();
+                    match found.get(&asked.partition) {
+                        Some(offset) => {
+                            assigned.need = Prerequisite::Nothing;
+                            assigned.offset = offset.offset;
+                            assigned.fetch_offset = offset.offset;
+                            assigned.offset_epoch = offset.leader_epoch;
+                        }
+                        None => assigned.need = Prerequisite::Policy,
+                    }
+                }
+                Err(error) => {
+                    let pause = shared.cluster.backoff().pause(assigned.failures);
+                    assigned.back_off(pause);
+                    if !error.recovery().is_retriable() {
+                        failure = Some(error.clone());
+                    }
+                }
+            }
+        }
+        drop(state);
+        if let Some(error) = failure {
+            shared.fail(error.into());
+        }
+        shared.ready.notify_waiters();
+    }
+
+    pub(super) fn finish_reset(&mut self, asked: Vec<PartitionRequest>, result: Result<seek_target::ResolvedOffsets, ClientError>) {
+        let shared = Arc::clone(&self.shared);
+        let mut failure = None;
+        let mut forget = BTreeSet::new();
+        let mut state = shared.state();
+        for asked in asked {
+            let Some(assigned) = state.current(&asked.partition, asked.serial) else { continue };
+            assigned.asked = false;
+            if asked.is_superseded(assigned) {
+                continue;
+            }
+            let found = match &result {
+                Ok(found) => found.get(&asked.partition).copied().unwrap_or(Err(ErrorCode::UnknownServerError)).map_err(ClientError::from),
+                Err(error) => Err(error.clone()),
+            };
+            let error = match found {
+                Ok(offset) => {
+                    assigned.succeeded();
+                    assigned.need = Prerequisite::Nothing;
+                    assigned.offset = offset;
+                    assigned.fetch_offset = offset;
+                    assigned.offset_epoch = None;
+                    tracing::info!(partition = %asked.partition, offset, "the position was reset");
+                    continue;
+                }
+                Err(error) => error,
+            };
+            assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
+            match error.recovery() {
+                Recovery::RefreshMetadata => {
+                    forget.insert(asked.partition.topic.clone());
+                }
+                Recovery::Fatal if !error.is(ErrorCode::UnknownServerError) => failure = Some(error),
+                Recovery::Fatal | Recovery::Retry | Recovery::FindCoordinator => {}
+            }
+        }
+        drop(state);
+        for topic in forget {
+            shared.cluster.expire_topic(&topic);
+        }
+        if let Some(error) = failure {
+            shared.fail(error.into());
+        }
+        shared.ready.notify_waiters();
+    }
+
+    pub(super) fn finish_validation(&mut self, asked: Vec<PartitionRequest>, result: Result<Option<OffsetForLeaderEpochResponse>, ClientError>) {
+        let shared = Arc::clone(&self.shared);
+        let mut ends = BTreeMap::new();
+        let mut failure = None;
+        let error = match result {
+            // The leader is too old for this request, so nothing can be compared.
+            Ok(None) => None,
+            Ok(Some(response)) => {
+                for topic in response.topics {
+                    for end in topic.partitions {
+                        ends.insert(TopicPartition::new(topic.topic.clone(), end.partition), end);
+                    }
+                }
+                None
+            }
+            Err(error) => Some(error),
+        };
+        let comparable = !ends.is_empty();
+        let mut forget = BTreeSet::new();
+        let mut state = shared.state();
+        for asked in asked {
+            let Some(assigned) = state.current(&asked.partition, asked.serial) else { continue };
+            assigned.asked = false;
+            if asked.is_superseded(assigned) {
+                continue;
+            }
+            if let Some(error) = &error {
+                if error.recovery() == Recovery::RefreshMetadata {
+                    forget.insert(asked.partition.topic.clone());
+                }
+                assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
+                continue;
+            }
+            if !comparable {
+                assigned.checked_epoch = Some(asked.leader_epoch);
+                assigned.need = Prerequisite::Nothing;
+                continue;
+            }
+            let Some(end) = ends.get(&asked.partition) else {
+                assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
+                continue;
+            };
+            let code = ErrorCode::from_code(end.error_code);
+            if code.is_error() {
+                if recovery(code) == Recovery::RefreshMetadata {
+                    forget.insert(asked.partition.topic.clone());
+                }
+                if !recovery(code).is_retriable() && code != ErrorCode::UnknownServerError {
+                    failure = Some(ConsumerError::Client(code.into()));
+                }
+                assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
+                continue;
+            }
+            let undefined = end.end_offset < 0 || end.leader_epoch < 0;
+            if !undefined && end.end_offset >= asked.offset {
+                assigned.succeeded();
+                assigned.checked_epoch = Some(asked.leader_epoch);
+                assigned.need = Prerequisite::Nothing;
+                continue;
+            }
+            tracing::warn!(partition = %asked.partition, offset = asked.offset, end_offset = end.end_offset, "the log was truncated");
+            let end_offset = (!undefined).then_some(end.end_offset);
+            if shared.settings.auto_offset_reset == OffsetReset::None {
+                failure = Some(ConsumerError::LogTruncation { partition: asked.partition.clone(), offset: asked.offset, end_offset });
+                assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
+            } else if undefined {
+                state.clear_position(&asked.partition, Prerequisite::Policy);
+            } else {
+                state.seek(&asked.partition, end.end_offset, Some(end.leader_epoch));
+            }
+        }
+        drop(state);
+        for topic in forget {
+            shared.cluster.expire_topic(&topic);
+        }
+        if let Some(error) = failure {
+            shared.fail(error);
+        }
+        shared.ready.notify_waiters();
+    }
+}
+
+/// Sends OffsetForLeaderEpoch. Returns `None` if the broker is too old to serve it to consumers.
+pub(super) async fn fetch_epoch_ends(shared: &Shared, leader: i32, asked: &[PartitionRequest]) -> Result<Option<OffsetForLeaderEpochResponse>, ClientError> {
+    let connection = shared.cluster.connection(leader, Use::General).await?;
+    let version = match connection.version_of::<OffsetForLeaderEpochRequest>() {
+        Ok(version) if version >= FIRST_EPOCH_VERSION => version,
+        _ => return Ok(None),
+    };
+    let topics = by_topic(asked.iter().map(|asked| {
+        let partition = OffsetForLeaderPartition {
+            partition: asked.partition.partition,
+            current_leader_epoch: asked.leader_epoch,
+            leader_epoch: asked.offset_epoch.unwrap_or(-1),
+            ..Default::default()
+        };
+        (&asked.partition.topic, partition)
+    }));
+    let topics =
+        topics.into_iter().map(|(topic, partitions)| OffsetForLeaderTopic { topic: topic.clone(), partitions, ..Default::default() });
+    let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
+    Ok(Some(connection.send_at(&request, version).await?))
+}

@@ -1,0 +1,47 @@
+//! Logs failures to communicate with other nodes, which callers retry silently: once per cause, and
+//! again on recovery.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_wire::internal::sync::Mutex;
+use tokio::time::Instant;
+
+/// Shorter outages are not logged, because the nodes of a cluster never start simultaneously.
+const GRACE: Duration = Duration::from_secs(3);
+/// The maximum number of causes logged per node, because a cause may contain data from that node.
+const MAX_CAUSES: usize = 16;
+
+#[derive(Debug)]
+struct Outage {
+    since: Instant,
+    logged: BTreeSet<String>,
+}
+
+/// The nodes with which the last attempt has failed, by `host:port`.
+#[derive(Debug, Default)]
+pub struct OutageLog(Mutex<BTreeMap<String, Outage>>);
+
+impl OutageLog {
+    /// Notes a failed attempt. `warning` names the node and the cause.
+    pub fn failed(&self, (host, port): (&str, u16), warning: String) {
+        let mut all = self.0.lock();
+        let trouble = all.entry(format!("{host}:{port}")).or_insert_with(|| Outage { since: Instant::now(), logged: BTreeSet::new() });
+        let is_new = trouble.since.elapsed() >= GRACE && trouble.logged.len() < MAX_CAUSES && trouble.logged.insert(warning.clone());
+        drop(all);
+        if is_new {
+            tracing::warn!("{warning}; it keeps trying");
+        } else {
+            tracing::debug!("{warning}");
+        }
+    }
+
+    pub fn succeeded(&self, (host, port): (&str, u16)) {
+        let mut all = self.0.lock();
+        let ended = if all.is_empty() { None } else { all.remove(&format!("{host}:{port}")) };
+        drop(all);
+        if ended.is_some_and(|trouble| !trouble.logged.is_empty()) {
+            tracing::info!("the node at {host}:{port} is reachable again");
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! The metrics and probes of MirrorMaker, on its internal port or on that of `metrics.listener`.
+//!
+//! The metrics are those of each flow's worker, with the label `flow`. A flow that has stopped
+//! fails only `/ready`: a restart of the process would not fix it, and would interrupt the other
+//! flows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::Context;
+use ottla_connect_core::storage::{Job, State};
+use ottla_service::endpoint::{Failure, Monitored, Pending};
+use ottla_service::exposition::{Exposition, Format, Labels};
+use ottla_service::http_server;
+use ottla_service::metrics_port::{self, Guard};
+use ottla_wire::internal::address::{Brackets, split_host_port};
+use tokio::net::TcpListener;
+use tracing::{debug, info, warn};
+
+use super::metrics::Samples;
+use crate::herder::{Health, Herder};
+
+/// The herders by the source and the target of their flows.
+pub(crate) type Herders = BTreeMap<(String, String), Arc<Herder>>;
+
+/// Returns why a flow is unhealthy here. Omits task errors, as probes are unauthenticated.
+fn trouble(herder: &Herder) -> Option<String> {
+    if let Health::Starting(reason) | Health::Unhealthy(reason) = herder.health() {
+        return Some(reason);
+    }
+    for info in herder.known_statuses() {
+        let tasks = info.tasks.iter().map(|(number, status)| (Job::task(&info.name, *number), status));
+        let mut jobs = std::iter::once((Job::connector(&info.name), &info.connector)).chain(tasks);
+        if let Some((job, _)) = jobs.find(|(_, status)| status.state == State::Failed && status.worker_id == herder.worker_id()) {
+            return Some(format!("{job} has failed; the log has the cause"));
+        }
+    }
+    herder.gauges().into_iter().find_map(|(connector, gauges)| Some(format!("{connector} has stalled: {}", gauges.stall()?)))
+}
+
+pub(super) fn unready(herders: &Herders) -> Option<String> {
+    herders.iter().find_map(|((source, target), herder)| Some(format!("{source}->{target}: {}", trouble(herder)?)))
+}
+
+pub(super) fn text(herders: &Herders, format: Format) -> String {
+    let (mut samples, mut states, mut out) = (Samples::default(), Vec::new(), Exposition::new(format));
+    for ((source, target), herder) in herders {
+        let flow = format!("{source}->{target}");
+        samples.add(herder, herder.worker_id(), &[("flow", &flow)]);
+        states.push((Labels::one("flow", &flow), f64::from(trouble(herder).is_none())));
+    }
+    samples.write(&mut out);
+    out.gauge("kafka_connect_mirror_flow_healthy", "1 if nothing of the flow has failed or stalled in this process.", states);
+    out.into_text()
+}
+
+/// The port of `metrics.listener`, which is bound and not served yet.
+pub(crate) struct MetricsPort {
+    host: String,
+    socket: TcpListener,
+}
+
+impl MetricsPort {
+    pub(crate) async fn bind(address: &str) -> anyhow::Result<MetricsPort> {
+        let plain = address.trim().trim_start_matches("http://");
+        let parts = split_host_port(plain, Brackets::Paired).filter(|(host, _)| !host.contains('/'));
+        let parts = parts.and_then(|(host, port)| Some((host.to_owned(), port.parse::<u16>().ok()?)));
+        let (host, port) =
+            parts.with_context(|| format!("metrics.listener has {address:?}; expected HOST:PORT, such as localhost:9404"))?;
+        let socket = http_server::bind(&host, port, address).await.context("metrics.listener")?;
+        info!("serving metrics at http://{}/metrics", socket.local_addr()?);
+        Ok(MetricsPort { host, socket })
+    }
+
+    /// Serves requests until the future is dropped.
+    pub(crate) fn serve(self, herders: Arc<Herders>) -> Pending<'static, ()> {
+        metrics_port::serve(Arc::new(FlowProbes(herders)), Guard { host: Some(self.host), ..Guard::default() }, vec![self.socket])
+    }
+}
+
+struct FlowProbes(Arc<Herders>);
+
+impl Monitored for FlowProbes {
+    fn metrics(&self, format: Format) -> Pending<'_, String> {
+        Box::pin(std::future::ready(text(&self.0, format)))
+    }
+
+    fn unhealthy(&self) -> Option<&'static str> {
+        None
+    }
+
+    fn not_serving(&self) -> Option<&'static str> {
+        self.0.values().any(|herder| matches!(herder.health(), Health::Starting(_))).then_some("the worker is starting")
+    }
+
+    fn unready(&self) -> Option<String> {
+        unready(&self.0)
+    }
+
+    fn report(&self, failure: Failure) {
+        match failure {
+            Failure::Accept(error) => warn!("cannot accept a connection for metrics: {error}"),
+            other => debug!("a connection for metrics has ended: {other:?}"),
+        }
+    }
+}

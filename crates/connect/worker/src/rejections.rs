@@ -1,0 +1,190 @@
+//! Handles valid source records that the brokers reject, such as for a missing permission.
+//!
+//! A restart would write the rest of their batches again at each try, because offsets cover whole
+//! batches. So the task holds back the partitions concerned if it can. Otherwise it stops, and the
+//! worker keeps the records and sends them until they arrive.
+//!
+//! Invariant: a record that has overtaken a refused one in its partition is written again after it.
+//!
+//! Differs: Java fails the task.
+
+use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::{ClientError, ErrorCode};
+use ottla_connect_api::{JsonMap, Offsets, Result, SourceTask};
+use ottla_connect_rest::bodies::TargetState;
+use tokio::time::timeout;
+
+use super::control::Command;
+use super::counts::Count;
+use super::in_flight::{AckedBatch, Outcome};
+use super::restarts::Restarts;
+use super::run::Run;
+use super::source_writer::{Writer, unwritten};
+use super::status::RunState;
+
+/// A longer pause could overflow a clock.
+const MAX_BACKOFF: Duration = Duration::from_secs(365 * 24 * 3600);
+
+pub(super) struct RejectionHandler<'a> {
+    run: &'a Run,
+    pauses: Restarts,
+    /// The source partitions that the task holds back. Their offsets are empty.
+    held: Offsets,
+}
+
+impl<'a> RejectionHandler<'a> {
+    pub(super) fn new(run: &'a Run, pauses: Restarts) -> RejectionHandler<'a> {
+        RejectionHandler { run, pauses, held: Offsets::default() }
+    }
+
+    /// Returns whether the task reads the refused records again by itself. The batches, which are all
+    /// that were in flight, then lose the offsets of those partitions.
+    pub(super) fn hold_back(&mut self, task: &mut dyn SourceTask, batches: &mut [AckedBatch]) -> bool {
+        let (mut places, mut start, mut cause) = (Vec::new(), 0, None);
+        for AckedBatch { outcome, .. } in batches.iter() {
+            if !outcome.refusals.iter().all(|refusal| affects_whole_partition(&refusal.error)) {
+                return false;
+            }
+            cause = cause.or_else(|| outcome.refusals.first().map(|first| unwritten(outcome.topic_of(first), &first.error)));
+            places.extend(outcome.refusals.iter().map(|refusal| start + refusal.index));
+            start += outcome.records.len();
+        }
+        if self.held.is_empty() {
+            self.pauses.reset();
+        }
+        let pause = self.pauses.pause().min(MAX_BACKOFF);
+        let partitions = task.hold_back(&places, pause);
+        let Some(cause) = cause.filter(|_| !partitions.is_empty()) else { return false };
+        for partition in partitions {
+            batches.iter_mut().for_each(|batch| batch.offsets.remove(&partition));
+            self.held.insert(partition, JsonMap::new());
+        }
+        self.show_held();
+        self.run.reporter.counts.add(Count::Retries, 1);
+        self.run.reporter.warn(&format!("{cause}; it tries these records again in {} ms, and other partitions go on", pause.as_millis()));
+        true
+    }
+
+    /// Releases the held-back partitions whose records have now been acknowledged.
+    pub(super) fn release(&mut self, offsets: &Offsets) {
+        if !self.held.is_empty() {
+            offsets.iter().for_each(|(partition, _)| self.held.remove(partition));
+            self.show_held();
+        }
+    }
+
+    fn show_held(&self) {
+        self.run.reporter.counts.progress.lock().held_partitions = self.held.iter().count();
+    }
+
+    /// Sends the refused records until they have arrived. Returns false if the task has to end first.
+    pub(super) async fn resend(&mut self, writer: &mut Writer<'_>, batches: &mut [AckedBatch]) -> Result<bool> {
+        let (mut queue, mut gaps) = (VecDeque::new(), Gaps::default());
+        for (number, batch) in batches.iter().enumerate() {
+            queue.extend(gaps.repeats(&batch.outcome).into_iter().map(|index| (number, index)));
+        }
+        self.pauses.reset();
+        // Slow start limits reordering: send only as many as succeeded since the last rejection.
+        let mut window = 1_usize;
+        while !queue.is_empty() {
+            let places: Vec<(usize, usize)> = queue.drain(..window.min(queue.len())).collect();
+            let records = places.iter().map(|&(number, index)| batches[number].outcome.records[index].clone()).collect();
+            let attempt = async { Result::<_>::Ok(writer.send(records).await?.outcome().await) };
+            let Some(mut outcome) = self.run.control.unless_overdue(attempt).await.transpose()? else { return Ok(false) };
+            writer.retain_retriable(&mut outcome)?;
+            for (&(number, index), written) in places.iter().zip(&outcome.written) {
+                batches[number].outcome.written[index] = *written;
+            }
+            for index in Gaps::default().repeats(&outcome).into_iter().rev() {
+                queue.push_front(places[index]);
+            }
+            match outcome.refusals.first() {
+                None => {
+                    window = window.saturating_mul(2);
+                    self.run.reporter.enter(RunState::Running);
+                }
+                Some(_) if window > 1 => window = 1,
+                Some(refusal) => {
+                    if !self.wait(outcome.topic_of(refusal), &refusal.error).await {
+                        return Ok(false);
+                    }
+                    self.run.control.unless_overdue(writer.renew_after(&refusal.error)).await;
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Reports the failure, and waits for the next attempt. Returns false if the task has to end.
+    async fn wait(&mut self, topic: &str, error: &ClientError) -> bool {
+        let pause = self.pauses.pause();
+        let sequel = format!("it keeps the records, and tries again in {} ms", pause.as_millis());
+        self.run.reporter.fail(&unwritten(topic, error), &sequel);
+        let _ = timeout(pause, self.run.control.other_than(Command::SetState(TargetState::Started))).await;
+        self.run.rest().await
+    }
+}
+
+/// Returns whether an error affects all records of a partition. After any other error, re-reading
+/// the partition would reorder records on each attempt.
+fn affects_whole_partition(error: &ClientError) -> bool {
+    use ErrorCode::{InvalidTopicException, RequestTimedOut, TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
+    matches!(
+        error.code(),
+        Some(TopicAuthorizationFailed | UnknownTopicOrPartition | UnknownTopicId | InvalidTopicException | RequestTimedOut)
+    )
+}
+
+/// The topic partitions in which a record was rejected.
+#[derive(Default)]
+struct Gaps(HashSet<(Arc<str>, i32)>);
+
+impl Gaps {
+    /// Returns the indexes of records that were rejected, or written after a rejected one.
+    fn repeats(&mut self, outcome: &Outcome) -> Vec<usize> {
+        let (mut places, mut refusals) = (Vec::new(), outcome.refusals.iter().peekable());
+        for (index, (record, written)) in outcome.records.iter().zip(&outcome.written).enumerate() {
+            let Some(record) = record else { continue };
+            if let Some(refusal) = refusals.next_if(|refusal| refusal.index == index) {
+                self.0.extend(refusal.partition.map(|partition| (record.topic.clone(), partition)));
+                places.push(index);
+            } else if written.is_some_and(|written| self.0.contains(&(record.topic.clone(), written.partition))) {
+                places.push(index);
+            }
+        }
+        places
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::Written;
+
+    use super::*;
+    use crate::in_flight::RejectedRecord;
+    use crate::stages::Encoded;
+
+    /// Each record has a topic, a partition, and whether it has arrived.
+    fn outcome(records: &[(&str, i32, bool)]) -> Outcome {
+        let mut outcome = Outcome { records: Vec::new(), written: Vec::new(), refusals: Vec::new() };
+        for (index, &(topic, partition, has_arrived)) in records.iter().enumerate() {
+            let record = Encoded { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
+            let refusal = RejectedRecord { index, partition: Some(partition), error: ErrorCode::TopicAuthorizationFailed.into() };
+            outcome.records.push(Some(record));
+            outcome.written.push(has_arrived.then_some(Written { partition, offset: 0 }));
+            outcome.refusals.extend((!has_arrived).then_some(refusal));
+        }
+        outcome
+    }
+
+    #[test]
+    fn only_records_that_overtook_a_rejected_one_are_resent() {
+        let mut gaps = Gaps::default();
+        let first = outcome(&[("a", 0, true), ("a", 0, false), ("b", 0, true), ("a", 1, true), ("a", 0, true)]);
+        assert_eq!(gaps.repeats(&first), [1, 4]);
+        assert_eq!(gaps.repeats(&outcome(&[("b", 0, true), ("a", 0, true)])), [1]);
+    }
+}

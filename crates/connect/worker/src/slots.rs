@@ -1,0 +1,97 @@
+//! Limits the connectors and tasks per process, as MirrorMaker's workers share file descriptors.
+
+use std::collections::BTreeMap;
+use std::sync::MutexGuard;
+
+use ottla_connect_core::config::WorkerConfig;
+use ottla_resource_limits::files_for_jobs;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::Notify;
+
+use super::reporter::Subject;
+
+const KEY: &str = "worker.tasks.max";
+/// Estimated file descriptors per task, for broker and external connections in a small cluster.
+const FDS_PER_TASK: usize = 8;
+/// The default task limit when file descriptors are not the constraint.
+const DEFAULT_MAX_TASKS: usize = 10_000;
+
+static TAKEN: Mutex<SlotUsage> = Mutex::new(SlotUsage { connectors: 0, tasks: 0, by_connector: BTreeMap::new() });
+static FREED: Notify = Notify::const_new();
+
+struct SlotUsage {
+    connectors: usize,
+    tasks: usize,
+    /// Task counts, keyed by worker and connector name.
+    by_connector: BTreeMap<(String, String), usize>,
+}
+
+fn taken() -> MutexGuard<'static, SlotUsage> {
+    TAKEN.lock()
+}
+
+pub(super) struct Slots {
+    worker: String,
+    limit: usize,
+}
+
+/// A permit to run a connector or task. Dropping it frees the slot.
+pub(super) struct Slot(Option<(String, String)>);
+
+impl Slots {
+    /// `worker` distinguishes this worker from others in the process.
+    pub(super) fn new(config: &WorkerConfig, worker: String) -> Slots {
+        let given = config.values().optional_integer(KEY).and_then(|limit| usize::try_from(limit).ok());
+        Slots { worker, limit: given.unwrap_or_else(|| (files_for_jobs() / FDS_PER_TASK).clamp(1, DEFAULT_MAX_TASKS)) }
+    }
+
+    /// For fairness, a connector gets a task slot only while it holds fewer than are free.
+    pub(super) fn try_take(&self, subject: &Subject) -> Result<Slot, String> {
+        let (mut taken, limit) = (taken(), self.limit);
+        let advice = format!("raise {KEY}, whose default follows the limit of open files");
+        let Subject::Task(id) = subject else {
+            if taken.connectors >= limit {
+                return Err(format!("this worker runs {limit} connectors, which is its limit; delete one, or {advice}"));
+            }
+            taken.connectors += 1;
+            return Ok(Slot(None));
+        };
+        let connector = (self.worker.clone(), id.connector.clone());
+        let (own, free) = (taken.by_connector.get(&connector).copied().unwrap_or(0), limit.saturating_sub(taken.tasks));
+        if own >= free {
+            return Err(format!(
+                "this worker has room for {limit} tasks, and no connector gets more than stay free: this one has {own}, and {free} are \
+                 free; lower its tasks.max, or {advice}"
+            ));
+        }
+        taken.tasks += 1;
+        taken.by_connector.insert(connector.clone(), own + 1);
+        Ok(Slot(Some(connector)))
+    }
+
+    pub(super) async fn take(&self, subject: &Subject) -> Slot {
+        loop {
+            let freed = FREED.notified();
+            if let Ok(slot) = self.try_take(subject) {
+                return slot;
+            }
+            freed.await;
+        }
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let mut taken = taken();
+        match self.0.take() {
+            None => taken.connectors -= 1,
+            Some(connector) => {
+                taken.tasks -= 1;
+                if let Some(own @ 2..) = taken.by_connector.remove(&connector) {
+                    taken.by_connector.insert(connector, own - 1);
+                }
+            }
+        }
+        FREED.notify_waiters();
+    }
+}

@@ -1,0 +1,30 @@
+//! Protects the internal topics of brokers and services from direct changes.
+
+use ottla_tools::internal::keeper::Keeper;
+
+use crate::call::Call;
+use crate::problem::{Cause, Result};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TopicAction {
+    Write,
+    /// Deletes records or the topic, or changes its configs or partitions.
+    Alter,
+    /// Declares a SQL stream or table on the topic, which allows reads and writes.
+    Declare,
+}
+
+/// Returns the service that owns a topic. Fails if the change would bypass a console restriction.
+pub(crate) async fn guard(call: &Call, topic: &str, touch: TopicAction) -> Result<Option<Keeper>> {
+    let keeper = Keeper::of(call.admin().await?, topic).await?;
+    let refused =
+        |keeper: Keeper, what: &str| Cause::ReadOnly.because(format!("{}, so the console does not {what} '{topic}'", keeper.purpose()));
+    match (keeper, touch) {
+        (Some(it @ Keeper::SqlCommands), TopicAction::Write) => Err(refused(it, "write to").advise("run the statement on the SQL page")),
+        (Some(it @ (Keeper::SqlCommands | Keeper::ConnectConfigs | Keeper::ConnectOffsets | Keeper::ConnectStates)), TopicAction::Declare) => {
+            Err(refused(it, "let SQL use").advise("open the topic's records, which are shown without their secrets"))
+        }
+        (Some(Keeper::ConnectConfigs), _) => call.clients().require_connectors_allowed().map(|()| keeper),
+        _ => Ok(keeper),
+    }
+}

@@ -1,0 +1,80 @@
+//! Runs the console in the broker's process (`ottla serve --with ui`), as an ordinary client.
+
+use anyhow::bail;
+use ottla_cli::exit::one_line;
+use ottla_serdes::internal::RULES_DISABLED;
+use ottla_service::colocated::{ColocatedService, Running, ServiceContext};
+use ottla_service::endpoint::Pending;
+use ottla_service::http_server::BindError;
+use ottla_service::rest_config::keys::Keys;
+
+use crate::clients::registry_client;
+use crate::server;
+use crate::settings::{self, CALL_TIMEOUT, DEFAULT_PORT, Login, Service, Settings};
+
+pub const SERVICE: ColocatedService = ColocatedService {
+    name: "ui",
+    default_port: DEFAULT_PORT,
+    stays_on_localhost: true,
+    is_in_all: true,
+    is_parallel: false,
+    java_options: None,
+    start: start_boxed,
+};
+
+#[inline(never)]
+fn start_boxed(context: ServiceContext) -> Pending<'static, Result<Running, String>> {
+    Box::pin(async {
+        start(context).await.map_err(|error| match error.downcast_ref() {
+            Some(BindError::InUse(_)) => format!("{error}; stop it, or choose another port with --with ui=PORT"),
+            _ => one_line(&error),
+        })
+    })
+}
+
+async fn start(context: ServiceContext) -> anyhow::Result<Running> {
+    let ServiceContext { bootstrap_servers, listen, security, properties, token, .. } = context.clone();
+    let mut keys = Keys(properties);
+    if keys.is_empty("read.only") {
+        bail!("ui.read.only is empty, so the console would make changes; it takes true or false");
+    }
+    let login = match (keys.text("login").as_deref(), &security) {
+        (None | Some("password"), Some(_)) => Login::Password,
+        (None | Some("token"), None) => Login::Token,
+        (Some("none"), None) => Login::None,
+        (Some(other), Some(_)) => bail!("ui.login is {other:?}, but under --secure users log in with their passwords"),
+        (Some(other), None) => bail!("ui.login is {other:?}; it takes token or none, and --secure gives a login with passwords"),
+    };
+    // The console gets no login of its own from --secure, so it cannot act as the administrator.
+    let (mut client, tls) = security.map(|security| (security.client, security.tls)).unwrap_or_default();
+    client.retain(|key, _| !key.starts_with("sasl.") || key == "sasl.mechanism");
+    client.insert("bootstrap.servers".to_owned(), bootstrap_servers);
+    let sibling = |name: &str| {
+        let url = context.sibling(name)?;
+        Some(Service::new(&url, settings::trust_in(&client, ""), None))
+    };
+    let registry = sibling("schema-registry").transpose()?;
+    let ignores_rules = keys.boolean(RULES_DISABLED)?.unwrap_or(false);
+    let own_registry = registry.as_ref().map(|service| registry_client(service, None)).transpose()?;
+    let settings = Settings {
+        endpoint: settings::endpoint(&listen, tls)?,
+        login,
+        origins: keys.list("origins").unwrap_or_default().iter().map(|url| settings::origin_of(url)).collect::<anyhow::Result<_>>()?,
+        call_timeout: CALL_TIMEOUT,
+        profile: None,
+        guard: None,
+        service_guard: None,
+        asks_first: false,
+        is_read_only: keys.boolean("read.only")?.unwrap_or(false),
+        allows_connectors: keys.boolean("allow.connectors")?.unwrap_or(false),
+        registry: own_registry.map(|own| own.ignoring_rules(ignores_rules)).zip(registry),
+        connect: sibling("connect").transpose()?,
+        sql: sibling("sql").transpose()?,
+        client,
+    };
+    if let Some(key) = keys.0.keys().next() {
+        bail!("ui.{key} is unknown; the console has ui.login, ui.origins, ui.read.only and ui.allow.connectors");
+    }
+    settings.check("--secure", "--override ui.login=none")?;
+    server::start(settings, Vec::new(), token).await
+}

@@ -1,0 +1,92 @@
+//! Limits how much work of one kind runs at once.
+//!
+//! Invariant: each user can always get [`GUARANTEED`] permits, so nobody can starve the others.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::problem::{Cause, Result};
+
+const GUARANTEED: usize = 2;
+/// How many users' guaranteed permits may exceed a limit. It equals a cluster's user limit.
+const VISITORS: usize = 32;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PermitOwner {
+    /// A cluster and user name. A user gets at most half of the permits, across all sessions.
+    User(String, String),
+    /// The key of a session with the console's own rights.
+    Session(String),
+    /// An address, if the console has no login.
+    Anybody(IpAddr),
+}
+
+type Held = watch::Sender<BTreeMap<PermitOwner, usize>>;
+
+pub(crate) struct Permits {
+    most: usize,
+    /// The plural noun for the limited work, for error messages.
+    what: &'static str,
+    held: Arc<Held>,
+}
+
+/// A permit, released on drop.
+pub(crate) struct Permit(Arc<Held>, PermitOwner);
+
+impl Permits {
+    pub(crate) fn new(most: usize, what: &'static str) -> Permits {
+        Permits { most, what, held: Arc::default() }
+    }
+
+    pub(crate) fn take(&self, taker: &PermitOwner) -> Result<Permit> {
+        let (Permits { most, what, .. }, mut refusal) = (self, None);
+        self.held.send_if_modified(|held| {
+            let (own, all) = (held.get(taker).copied().unwrap_or(0), held.values().sum::<usize>());
+            let most_own = if matches!(taker, PermitOwner::User(..)) { most / 2 } else { *most };
+            if own >= most_own || all >= most + if own < GUARANTEED { GUARANTEED * VISITORS } else { 0 } {
+                refusal = Some(format!("too many {what} are running: {all} in all, and {own} of yours"));
+            } else {
+                held.insert(taker.clone(), own + 1);
+            }
+            false
+        });
+        refusal.map_or_else(|| Ok(Permit(Arc::clone(&self.held), taker.clone())), |refusal| Err(Cause::Limit.because(refusal)))
+    }
+
+    pub(crate) async fn wait_for(&self, taker: &PermitOwner) -> Permit {
+        let mut ended = self.held.subscribe();
+        loop {
+            if let Ok(turn) = self.take(taker) {
+                return turn;
+            }
+            let _ = ended.changed().await;
+        }
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.0.send_modify(|held| {
+            held.entry(self.1.clone()).and_modify(|own| *own -= 1);
+            held.retain(|_, own| *own > 0);
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_user_gets_the_guaranteed_permits() {
+        let turns = Permits::new(16, "scans");
+        let all_of = |name: &str| std::iter::from_fn(|| turns.take(&PermitOwner::User("c".to_owned(), name.to_owned())).ok()).collect::<Vec<_>>();
+        let held = ["ann", "bob", "cy", "dee"].map(all_of);
+        assert_eq!(held.each_ref().map(Vec::len), [8, 8, GUARANTEED, GUARANTEED]);
+        drop(held);
+        assert_eq!(all_of("dee").len(), 8);
+    }
+}

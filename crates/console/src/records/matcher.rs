@@ -1,0 +1,158 @@
+//! Applies a request's filter to records, and turns its hits into rows.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use ottla_client::ConsumerRecord;
+use ottla_record_tools::lens::{Lens, Search};
+use ottla_record_tools::record_json::write_line;
+use serde_json::Value;
+
+use super::fetch::TxnOutcome;
+use super::filter::searches;
+use super::formats::{Format, Formats};
+use super::secrets::{hidden, copy_denied};
+use super::{csv, show};
+use crate::call::Call;
+use crate::fields::Fields;
+use crate::problem::{Cause, Problem, Result, sentence};
+
+/// How often a scan with a slow jq filter checks for cancellation, and its time limit per fetch.
+const YIELD_AFTER: Duration = Duration::from_millis(20);
+const MAX_TIME_FOR_FETCH: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ExportFormat {
+    /// Lines of JSON with the stored bytes.
+    Stored,
+    /// Lines of JSON with keys and values as they are decoded.
+    Decoded,
+    Csv,
+}
+
+pub(crate) struct Matcher {
+    /// One matcher for each part of the filter.
+    lenses: Vec<Lens>,
+    viewer: Lens,
+    formats: Formats,
+    /// If set, rows are lines of an export file, and aborted records are skipped.
+    pub(crate) export: Option<ExportFormat>,
+    /// The partitions and offsets of the exported records that could not be decoded.
+    pub(crate) undecoded: BTreeSet<(i32, i64)>,
+    /// Why a record cannot be exported.
+    refusal: Option<Problem>,
+    /// The time that conditions have taken since the last check, and since the last yield.
+    spent: Option<[Duration; 2]>,
+}
+
+async fn decode(lens: &mut Lens, record: &ConsumerRecord) {
+    if !lens.decode(record) {
+        lens.decode_waiting(record).await;
+    }
+}
+
+impl Matcher {
+    pub(crate) fn read(call: &Call) -> Result<Matcher> {
+        let formats = Formats::read(call)?;
+        let searches = searches(call.value("filter"), Format::read(call, "keyFormat", Format::AUTO)?)?;
+        let lens = |search| Lens::with_deserializers(call.clients().registry().ok(), search, formats.parts.map(Format::deserializer));
+        Ok(Matcher {
+            lenses: searches.iter().map(|search| lens(Some(search))).collect(),
+            viewer: lens(None),
+            formats,
+            export: None,
+            undecoded: BTreeSet::new(),
+            refusal: None,
+            spent: searches.iter().any(Search::is_condition).then(Default::default),
+        })
+    }
+
+    pub(crate) fn filters(&self) -> bool {
+        !self.lenses.is_empty()
+    }
+
+    pub(crate) async fn finds(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> bool {
+        let shown = self.filters().then(|| hidden(record)).flatten();
+        let record = shown.as_ref().unwrap_or(record);
+        for lens in &mut self.lenses {
+            decode(lens, record).await;
+            let is_found = match &mut self.spent {
+                None => lens.finds(record),
+                Some([all, _]) if *all > MAX_TIME_FOR_FETCH => false,
+                Some([all, unbroken]) => {
+                    let began = Instant::now();
+                    let (is_found, taken) = (lens.finds(record), began.elapsed());
+                    (*all, *unbroken) = (*all + taken, *unbroken + taken);
+                    if *unbroken > YIELD_AFTER {
+                        *unbroken = Duration::ZERO;
+                        tokio::task::yield_now().await;
+                    }
+                    is_found
+                }
+            };
+            if !is_found {
+                return false;
+            }
+        }
+        self.export.is_none() || txn_outcome != TxnOutcome::Aborted
+    }
+
+    /// Returns a record as JSON, or as the line of a file.
+    pub(crate) async fn row(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> String {
+        let shown = hidden(record);
+        let record = shown.as_ref().unwrap_or(record);
+        if self.export != Some(ExportFormat::Stored) {
+            decode(&mut self.viewer, record).await;
+        }
+        let Some(export) = self.export else {
+            let mut row = show::row(record, txn_outcome, &self.viewer, self.formats);
+            row["hidesSecrets"] = shown.is_some().into();
+            return row.to_string();
+        };
+        let outage = self.viewer.outage().map(|why| Cause::Unreachable.because(why).of("the records cannot be decoded"));
+        let outage = outage.map(|problem| problem.advise("start the schema registry, or export the stored bytes"));
+        self.refusal = self.refusal.take().or_else(|| shown.as_ref().map(copy_denied)).or(outage);
+        let (seen, mut line) = (if export == ExportFormat::Stored { record.into() } else { self.viewer.view(record) }, Vec::new());
+        if export != ExportFormat::Stored && self.viewer.problem().is_some() {
+            self.undecoded.insert((record.partition, record.offset));
+        }
+        if export == ExportFormat::Csv {
+            return csv::line(&seen, self.formats);
+        }
+        write_line(&mut line, &seen);
+        String::from_utf8(line).unwrap_or_default()
+    }
+
+    pub(crate) async fn detail(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> Value {
+        let shown = hidden(record);
+        let record = shown.as_ref().unwrap_or(record);
+        decode(&mut self.viewer, record).await;
+        let mut detail = show::detail(record, txn_outcome, &self.viewer, self.formats);
+        detail["record"]["hidesSecrets"] = shown.is_some().into();
+        detail
+    }
+
+    /// Fails if the filter has exceeded a limit or a record cannot be exported.
+    pub(crate) fn check(&mut self) -> Result<()> {
+        self.refusal.clone().map_or(Ok(()), Err)?;
+        if self.spent.as_mut().is_some_and(|[all, _]| std::mem::take(all) > MAX_TIME_FOR_FETCH) {
+            return Err(Cause::Limit.because("the condition takes more than a minute for the records of one fetch").advise("simplify it"));
+        }
+        self.lenses.iter().find_map(Lens::failure).map_or(Ok(()), |failure| Err(Cause::Limit.because(failure).advise("simplify it")))
+    }
+
+    /// Returns why the filter may have missed records.
+    pub(crate) fn omission(&self) -> Option<String> {
+        self.lenses.iter().find_map(Lens::outage).map(|why| sentence(&format!("the filter has seen records without their schemas: {why}")))
+    }
+
+    /// Returns decoding warnings, and hints on why nothing matched, such as a misspelt field.
+    pub(crate) fn remarks(&self) -> Vec<String> {
+        let reworded = |remark: String| {
+            let remark = remark.replacen("where", "the filter", 1);
+            sentence(&remark.replace("which needs --schema-registry or --value-schema", "which needs a registry, or be a number"))
+        };
+        let notices = self.viewer.notices().into_iter().map(|notice| sentence(&notice));
+        self.lenses.iter().flat_map(Lens::remarks).map(reworded).chain(notices).collect()
+    }
+}

@@ -1,0 +1,122 @@
+//! Authorizes registry requests. A subject such as `orders-value` uses the ACLs of its topic.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_schema::fields::Fields;
+use ottla_schema::identity::Reference;
+use ottla_schema::names;
+use ottla_service::caller::{AclOperation, Denied, Resource};
+
+use super::call::Call;
+use crate::rules::error::{ApiError, Result};
+use crate::store::Store;
+use crate::store::version::Version;
+
+/// Confluent's error code for a missing permission.
+const FORBIDDEN: u16 = 40301;
+
+#[derive(Clone, Copy)]
+pub(super) enum Permission {
+    Nothing,
+    /// This operation on the subject in the path, and read access to the body's references.
+    Subject(AclOperation),
+    /// Like `Subject`, but needs `Describe` on the subject's own topic, as it exposes all versions.
+    AllVersions,
+    /// This operation on the subject in the path, or on the cluster for a wider change.
+    Scope(AclOperation),
+    Cluster(AclOperation),
+}
+
+fn topic_of(subject: &str) -> Resource<'_> {
+    Resource::topic(names::topic_of(subject))
+}
+
+fn refusal(denied: Denied) -> ApiError {
+    ApiError::new(FORBIDDEN, denied.0)
+}
+
+/// A user sees the subjects of the topics that they may describe, and the versions that those refer to,
+/// because a schema is of no use without its references. A deleted schema still decodes old records.
+pub(super) fn sees_version(store: &Store, call: &Call, version: &Version) -> bool {
+    let (mut waiting, mut visited) = (vec![version], BTreeSet::new());
+    while let Some(version) = waiting.pop() {
+        if may_describe(call, &version.subject) {
+            return true;
+        }
+        waiting.extend(store.referrers(version).map(|it| &**it).filter(|it| visited.insert((&*it.subject, it.number))));
+    }
+    false
+}
+
+/// Returns whether the caller sees any version of the subject.
+pub(super) fn sees(store: &Store, call: &Call, subject: &str) -> bool {
+    may_describe(call, subject) || store.versions(subject).any(|version| sees_version(store, call, version))
+}
+
+fn may_describe(call: &Call, subject: &str) -> bool {
+    call.caller.may(AclOperation::Describe, topic_of(subject))
+}
+
+fn on_topic(call: &Call, operation: AclOperation, subject: &str) -> Result<()> {
+    call.caller.require(operation, topic_of(subject)).map_err(refusal)
+}
+
+fn require(store: &Store, call: &Call, operation: AclOperation, subject: &str) -> Result<()> {
+    if operation == AclOperation::Describe && sees(store, call, subject) { Ok(()) } else { on_topic(call, operation, subject) }
+}
+
+pub(super) fn require_version(store: &Store, call: &Call, version: &Version) -> Result<()> {
+    if sees_version(store, call, version) { Ok(()) } else { on_topic(call, AclOperation::Describe, &version.subject) }
+}
+
+/// Returns the version, or one of another subject with the same id, if the caller sees that.
+pub(super) fn visible_holder<'a>(store: &'a Store, call: &Call, version: &'a Arc<Version>) -> Result<&'a Arc<Version>> {
+    let others = store.context_of(&version.subject).into_iter().flat_map(|context| context.holders(version.id));
+    let why = || format!("{} may describe no topic that has the schema {}; ask an administrator for that ACL", call.caller, version.id);
+    [version].into_iter().chain(others).find(|holder| sees_version(store, call, holder)).ok_or_else(|| refusal(call.caller.deny(why())))
+}
+
+pub(super) fn check(store: &Store, call: &Call, need: Permission) -> Result<()> {
+    if call.caller.may_do_all() {
+        return Ok(());
+    }
+    let on_cluster = |operation| call.caller.require(operation, Resource::CLUSTER).map_err(refusal);
+    match need {
+        Permission::Nothing => Ok(()),
+        Permission::Cluster(operation) => on_cluster(operation),
+        Permission::Scope(operation) => match call.scope() {
+            scope if !names::split(&scope).1.is_empty() && !names::is_reserved(&scope) => require(store, call, operation, &scope),
+            _ if operation == AclOperation::Describe => Ok(()),
+            _ => on_cluster(operation),
+        },
+        Permission::AllVersions => {
+            on_topic(call, AclOperation::Describe, &call.subject(store))?;
+            check(store, call, Permission::Subject(AclOperation::Describe))
+        }
+        Permission::Subject(operation) => {
+            let subject = call.subject(store);
+            require(store, call, operation, &subject)?;
+            // The handler refuses a body that is malformed.
+            let body = call.json().unwrap_or_default();
+            if operation == AclOperation::Write && call.flag("force") {
+                // The request bypasses the subject's compatibility check.
+                on_topic(call, AclOperation::AlterConfigs, &subject)?;
+            }
+            let id = Fields::of(&body, "the body").and_then(|fields| fields.int("id")).unwrap_or_default();
+            if operation == AclOperation::Write && id.is_some_and(|id| id >= 0) {
+                // Ids are shared by all subjects, and claiming the highest one would exhaust them.
+                on_cluster(AclOperation::AlterConfigs)?;
+            }
+            let references = Fields::of(&body, "the body").and_then(|fields| fields.list("references")).unwrap_or_default();
+            let mut referred = references.iter().filter_map(|reference| Reference::from_json(reference).ok());
+            referred.try_for_each(|it| {
+                let named = names::resolve_relative(&subject, &it.subject);
+                match store.version(&named, it.version, true) {
+                    Some(version) => require_version(store, call, version),
+                    None => require(store, call, AclOperation::Describe, &named),
+                }
+            })
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Runs the parts of one request at the same time. A part may wait for a commit or for another
+//! broker, and the client chooses their number, so their waits must not add up.
+
+use std::future::poll_fn;
+use std::task::Poll;
+
+/// The maximum number of concurrent parts. Each wake-up polls all of them, and each takes memory.
+const MAX_CONCURRENT: usize = 1000;
+
+/// Returns the result of `run` for each part, in their order. They also begin in that order.
+pub async fn run_concurrently<P, F: Future>(mut parts: Vec<P>, run: impl Fn(P) -> F) -> Vec<F::Output> {
+    if parts.len() == 1
+        && let Some(only) = parts.pop()
+    {
+        return vec![run(only).await];
+    }
+    let mut results: Vec<Option<F::Output>> = std::iter::repeat_with(|| None).take(parts.len()).collect();
+    let (mut parts, mut running) = (parts.into_iter().enumerate(), Vec::new());
+    loop {
+        running.extend(parts.by_ref().take(MAX_CONCURRENT - running.len()).map(|(at, part)| (at, Box::pin(run(part)))));
+        if running.is_empty() {
+            return results.into_iter().flatten().collect();
+        }
+        let one_has_ended = poll_fn(|context| {
+            let count = running.len();
+            running.retain_mut(|(at, part)| part.as_mut().poll(context).map(|result| results[*at] = Some(result)).is_pending());
+            if running.len() < count { Poll::Ready(()) } else { Poll::Pending }
+        });
+        one_has_ended.await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::Barrier;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn parts_wait_together_and_keep_their_order() {
+        let (parts, barrier) = (Vec::from_iter(0..3 * MAX_CONCURRENT), &Barrier::new(MAX_CONCURRENT));
+        let run = |part| async move {
+            barrier.wait().await;
+            part
+        };
+        assert_eq!(run_concurrently(parts.clone(), run).await, parts);
+    }
+}

@@ -1,0 +1,71 @@
+//! How long a client's request waits for work of the controller that Kafka does in the background,
+//! such as creating a topic on demand. A short wait spares the client a retry and its pause. But the
+//! requests behind it on the connection wait too, and brokers must serve without a controller.
+//!
+//! Invariant: no request waits while the controller is unreachable, or soon after a timeout.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use ottla_wire::internal::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+/// The maximum wait. It equals the default `controller.quorum.fetch.timeout.ms`.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+/// How long waiting stays disabled after a timeout.
+const COOLDOWN: Duration = Duration::from_secs(30);
+/// How often a waiting request checks whether the controller is unreachable.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A circuit breaker for waiting on the controller.
+#[derive(Debug, Default)]
+pub(crate) struct WaitBreaker {
+    /// The last attempt to reach a controller in another process has failed.
+    is_unreachable: AtomicBool,
+    /// When a wait last ran out.
+    last_timeout: Mutex<Option<Instant>>,
+}
+
+impl WaitBreaker {
+    pub(super) fn set_unreachable(&self, is_unreachable: bool) {
+        self.is_unreachable.store(is_unreachable, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.is_unreachable.load(Ordering::Relaxed)
+    }
+
+    /// Waits for `done` unless the breaker is open. The work must run in another task.
+    pub(super) async fn wait(&self, is_away: impl Fn() -> bool, done: impl Future<Output = ()>) {
+        let last_timeout = || self.last_timeout.lock();
+        let (begun, mut done) = (Instant::now(), std::pin::pin!(done));
+        while !is_away() && last_timeout().is_none_or(|at| at.elapsed() >= COOLDOWN) {
+            if timeout(CHECK_INTERVAL, &mut done).await.is_ok() {
+                return;
+            }
+            if begun.elapsed() >= MAX_WAIT {
+                *last_timeout() = Some(Instant::now());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    fn waits(max_wait: &WaitBreaker, is_away: bool) -> bool {
+        std::pin::pin!(max_wait.wait(|| is_away, pending())).poll(&mut Context::from_waker(Waker::noop())).is_pending()
+    }
+
+    #[tokio::test]
+    async fn a_controller_that_is_away_or_was_too_slow_is_not_waited_for() {
+        let max_wait = WaitBreaker::default();
+        assert_eq!((waits(&max_wait, false), waits(&max_wait, true)), (true, false));
+        max_wait.wait(|| false, pending()).await;
+        assert!(!waits(&max_wait, false));
+    }
+}

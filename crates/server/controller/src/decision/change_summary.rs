@@ -1,0 +1,334 @@
+//! Summarizes metadata records as a count and a few examples for each kind of change.
+//!
+//! Invariant: no password, key or salt gets into the text, nor the value of an unknown config.
+
+use std::collections::BTreeMap;
+use std::fmt::Arguments;
+
+use ottla_log::metadata::config;
+use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration};
+use ottla_log::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
+use ottla_wire::common::scram::Mechanism;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
+use ottla_wire::protocol::messages::{BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, PartitionChangeRecord};
+
+use crate::config_names::BALANCER_CONFIGS;
+use crate::validation_backup;
+
+/// The maximum number of partitions listed for each kind of change.
+const NAMED_PARTITIONS: usize = 3;
+/// The maximum number of other items (topics, configs, ACLs) listed for each kind of change.
+const NAMED_OTHERS: usize = 20;
+/// An example is truncated after this many bytes. A list of throttled replicas can have megabytes.
+const MAX_EXAMPLE_BYTES: usize = 300;
+
+macro_rules! change_kinds {
+    ($($name:ident $words:literal,)*) => {
+        /// The kinds of change, in log line order. From `BeganMove` on they concern partitions.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(super) enum ChangeKind {
+            $($name,)*
+        }
+
+        /// The words for each [`ChangeKind`].
+        pub(crate) const WORDS: &[&str] = &[$($words,)*];
+    };
+}
+
+change_kinds! {
+    RegisteredController "registered controller",
+    UnregisteredController "unregistered controller",
+    Registered "registered broker",
+    Unfenced "unfenced broker",
+    BeganShutdown "began the controlled shutdown of broker",
+    Fenced "fenced broker",
+    Unregistered "unregistered broker",
+    FailedDirectory "gave up the log directory",
+    Cordoned "cordoned the log directory",
+    Uncordoned "reopened the log directory",
+    CreatedTopic "created topic",
+    GrewTopic "grew topic",
+    DeletedTopic "deleted topic",
+    ChangedFeature "changed the feature",
+    SetConfig "set the config",
+    RemovedConfig "removed the config",
+    ClearedElr "cleared the eligible leader replicas of",
+    SetQuota "set the quota",
+    RemovedQuota "removed the quota",
+    CreatedAcl "created the ACL",
+    DeletedAcl "deleted the ACL",
+    SetPassword "set the password of",
+    RemovedPassword "removed the password of",
+    IssuedToken "issued the delegation token",
+    ChangedToken "changed the expiry of the delegation token",
+    RemovedToken "removed the delegation token",
+    BeganMove "began to move",
+    CancelledMove "cancelled the move of",
+    FinishedMove "finished the move of",
+    Offline "found no leader for",
+    ElectedUnclean "elected an unclean leader for",
+    Elected "elected a leader for",
+    ShrankIsr "shrank the ISR of",
+    ExpandedIsr "expanded the ISR of",
+}
+
+#[derive(Default)]
+struct Tally {
+    count: usize,
+    examples: Vec<String>,
+}
+
+/// A summary of the changes in one decision.
+#[derive(Default)]
+pub(super) struct ChangeSummary {
+    tallies: BTreeMap<ChangeKind, Tally>,
+    /// The number of partitions that are created, changed or deleted.
+    pub(super) partitions: usize,
+}
+
+impl ChangeSummary {
+    /// Returns `None` if the records do nothing that is worth a line. `is_from_leader` says that
+    /// their ISRs come from the partitions' leaders, so that even a new member has all records.
+    pub(super) fn of(image: &MetadataImage, records: &[VersionedRecord], is_from_leader: bool) -> Option<ChangeSummary> {
+        let mut change_kinds = ChangeSummary::default();
+        // The number of new partitions of each topic, and their replication factor.
+        let mut added: BTreeMap<Uuid, (usize, usize)> = BTreeMap::new();
+        for record in records {
+            match &record.record {
+                MetadataRecord::Partition(partition) => added.entry(partition.topic_id).or_insert((0, partition.replicas.len())).0 += 1,
+                MetadataRecord::PartitionChange(change) => change_kinds.change_partition(image, change, is_from_leader),
+                other => change_kinds.take(image, other),
+            }
+        }
+        for record in records {
+            if let MetadataRecord::Topic(topic) = &record.record {
+                let (count, replicas) = added.get(&topic.topic_id).copied().unwrap_or_default();
+                let (name, count) = (&topic.name, partitions(count));
+                change_kinds.add(ChangeKind::CreatedTopic, format_args!("{name} with {count} and replication factor {replicas}"));
+            }
+        }
+        for (&id, &(count, _)) in &added {
+            change_kinds.partitions += count;
+            if let Some(topic) = image.topics.topic_by_id(id) {
+                let before = topic.partition_count();
+                change_kinds.add(ChangeKind::GrewTopic, format_args!("{} from {before} to {} partitions", topic.name, before + count));
+            }
+        }
+        (!change_kinds.tallies.is_empty()).then_some(change_kinds)
+    }
+
+    pub(super) fn has(&self, change_kind: ChangeKind) -> bool {
+        self.tallies.contains_key(&change_kind)
+    }
+
+    pub(super) fn text(&self) -> String {
+        let mut clauses = Vec::new();
+        for (&change_kind, Tally { count, examples }) in &self.tallies {
+            let (words, mut named) = (WORDS[change_kind as usize], examples.join(", "));
+            if *count > examples.len() {
+                named = format!("{named} and {} more", count - examples.len());
+            }
+            clauses.push(if change_kind >= ChangeKind::BeganMove {
+                format!("{words} {} ({named})", partitions(*count))
+            } else {
+                format!("{words} {named}")
+            });
+        }
+        clauses.join("; ")
+    }
+
+    /// Counts a change. Only the first few examples are formatted.
+    fn add(&mut self, change_kind: ChangeKind, example: Arguments<'_>) {
+        let tally = self.tallies.entry(change_kind).or_default();
+        tally.count += 1;
+        let limit = if change_kind >= ChangeKind::BeganMove { NAMED_PARTITIONS } else { NAMED_OTHERS };
+        if tally.count <= limit {
+            let mut example = example.to_string();
+            if example.len() > MAX_EXAMPLE_BYTES {
+                example.truncate(example.floor_char_boundary(MAX_EXAMPLE_BYTES));
+                example.push_str("...");
+            }
+            tally.examples.push(example);
+        }
+    }
+
+    fn take(&mut self, image: &MetadataImage, record: &MetadataRecord) {
+        match record {
+            MetadataRecord::RegisterController(controller) => {
+                self.add(ChangeKind::RegisteredController, format_args!("{}", controller.controller_id))
+            }
+            MetadataRecord::RegisterBroker(broker) => {
+                let addresses: Vec<String> = broker.end_points.iter().map(|it| format!("{}://{}:{}", it.name, it.host, it.port)).collect();
+                self.add(
+                    ChangeKind::Registered,
+                    format_args!("{} with epoch {} at [{}]", broker.broker_id, broker.broker_epoch, addresses.join(", ")),
+                );
+            }
+            MetadataRecord::BrokerRegistrationChange(change) => self.change_broker(image, change),
+            MetadataRecord::UnregisterBroker(broker) => self.add(ChangeKind::Unregistered, format_args!("{}", broker.broker_id)),
+            MetadataRecord::RemoveTopic(removed) => {
+                let Some(topic) = image.topics.topic_by_id(removed.topic_id) else { return };
+                self.partitions += topic.partition_count();
+                self.add(ChangeKind::DeletedTopic, format_args!("{} with {}", topic.name, partitions(topic.partition_count())));
+            }
+            MetadataRecord::FeatureLevel(feature) => {
+                let (name, before, after) = (&feature.name, image.features.level(&feature.name), feature.feature_level);
+                if before != after {
+                    self.add(ChangeKind::ChangedFeature, format_args!("{name} from {before} to {after}"));
+                }
+            }
+            MetadataRecord::Config(change) if validation_backup::is_backup_record(change) => {}
+            MetadataRecord::Config(change) => self.change_config(change),
+            MetadataRecord::ClearElr(cleared) if cleared.topic_name.is_empty() => self.add(ChangeKind::ClearedElr, format_args!("all topics")),
+            MetadataRecord::ClearElr(cleared) => self.add(ChangeKind::ClearedElr, format_args!("topic {}", cleared.topic_name)),
+            MetadataRecord::ClientQuota(change) => self.change_quota(change),
+            MetadataRecord::AccessControlEntry(acl) => {
+                let codes = [acl.permission_type, acl.operation, acl.resource_type, acl.pattern_type];
+                self.change_acl(ChangeKind::CreatedAcl, codes, [&acl.principal, &acl.host, &acl.resource_name]);
+            }
+            MetadataRecord::RemoveAccessControlEntry(removed) => {
+                let Some(acl) = image.acls.entries.get(&removed.id) else { return };
+                let codes = [acl.permission_type, acl.operation, acl.resource_type, acl.pattern_type];
+                self.change_acl(ChangeKind::DeletedAcl, codes, [&acl.principal, &acl.host, &acl.resource_name]);
+            }
+            MetadataRecord::UserScramCredential(user) => self.change_password(ChangeKind::SetPassword, &user.name, user.mechanism),
+            MetadataRecord::RemoveUserScramCredential(user) => self.change_password(ChangeKind::RemovedPassword, &user.name, user.mechanism),
+            MetadataRecord::DelegationToken(token) => {
+                let is_known = image.delegation_tokens.tokens.contains_key(&token.token_id);
+                let change_kind = if is_known { ChangeKind::ChangedToken } else { ChangeKind::IssuedToken };
+                self.add(change_kind, format_args!("{} of {}", token.token_id, token.owner));
+            }
+            MetadataRecord::RemoveDelegationToken(token) => self.add(ChangeKind::RemovedToken, format_args!("{}", token.token_id)),
+            MetadataRecord::NoOp(_) => {
+                if let Some(LaterRecord::UnregisterController(controller)) = record.later() {
+                    self.add(ChangeKind::UnregisteredController, format_args!("{}", controller.controller_id));
+                }
+            }
+            // The caller sums these up.
+            MetadataRecord::Topic(_) | MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => {}
+            // These are bookkeeping, or only older controllers write them.
+            MetadataRecord::ProducerIds(_)
+            | MetadataRecord::BeginTransaction(_)
+            | MetadataRecord::EndTransaction(_)
+            | MetadataRecord::AbortTransaction(_)
+            | MetadataRecord::FenceBroker(_)
+            | MetadataRecord::UnfenceBroker(_)
+            | MetadataRecord::ZkMigrationState(_) => {}
+        }
+    }
+
+    fn change_broker(&mut self, image: &MetadataImage, change: &BrokerRegistrationChangeRecord) {
+        let id = change.broker_id;
+        let Some(broker) = image.cluster.broker(id) else { return };
+        match (change.fenced, broker.fenced) {
+            (1, false) => self.add(ChangeKind::Fenced, format_args!("{id}")),
+            (-1, true) => self.add(ChangeKind::Unfenced, format_args!("{id}")),
+            _ => {}
+        }
+        if change.in_controlled_shutdown == 1 {
+            self.add(ChangeKind::BeganShutdown, format_args!("{id}"));
+        }
+        // An empty list means that the directories stay.
+        if !change.log_dirs.is_empty() {
+            self.add_directories(ChangeKind::FailedDirectory, id, &broker.directories, &change.log_dirs);
+        }
+        if let Some(after) = &change.cordoned_log_dirs {
+            let before = broker.cordoned_directories.as_deref().unwrap_or_default();
+            self.add_directories(ChangeKind::Cordoned, id, after, before);
+            self.add_directories(ChangeKind::Uncordoned, id, before, after);
+        }
+    }
+
+    fn add_directories(&mut self, change_kind: ChangeKind, broker_id: i32, directories: &[Uuid], except: &[Uuid]) {
+        for directory in directories.iter().filter(|directory| !except.contains(directory)) {
+            self.add(change_kind, format_args!("{directory} of broker {broker_id}"));
+        }
+    }
+
+    fn change_config(&mut self, change: &ConfigRecord) {
+        let (name, resource) = (change.name.as_str(), change.resource_name.as_str());
+        let (kind, definition) = match ConfigResourceType::from_code(change.resource_type) {
+            Some(ConfigResourceType::Topic) => ("topic ", config::topic().get(name)),
+            Some(ConfigResourceType::Group) => ("group ", config::group().get(name)),
+            Some(ConfigResourceType::ClientMetrics) => ("client metrics ", config::client_metrics().get(name)),
+            _ => (
+                if resource.is_empty() { "all brokers" } else { "broker " },
+                config::broker().get(name).or_else(|| config::dynamic_broker().get(name)),
+            ),
+        };
+        let Some(value) = &change.value else { return self.add(ChangeKind::RemovedConfig, format_args!("{name} of {kind}{resource}")) };
+        let is_open = definition.is_some_and(|definition| !definition.is_sensitive()) || BALANCER_CONFIGS.contains(&name);
+        let value = if is_open { value.as_str() } else { "[hidden]" };
+        // The value comes last, because a long one is truncated.
+        self.add(ChangeKind::SetConfig, format_args!("{name} of {kind}{resource} to {value}"));
+    }
+
+    fn change_quota(&mut self, change: &ClientQuotaRecord) {
+        let parts = change.entity.iter().map(|part| format!("{}={}", part.entity_type, part.entity_name.as_deref().unwrap_or("<default>")));
+        let (key, entity) = (&change.key, parts.collect::<Vec<_>>().join(" "));
+        if change.remove {
+            self.add(ChangeKind::RemovedQuota, format_args!("{key} of {entity}"));
+        } else {
+            self.add(ChangeKind::SetQuota, format_args!("{key} of {entity} to {}", change.value));
+        }
+    }
+
+    fn change_acl(&mut self, change_kind: ChangeKind, [permission, operation, type_, pattern]: [i8; 4], [principal, host, name]: [&String; 3]) {
+        let (permission, operation) = (AclPermissionType::from_code(permission), AclOperation::from_code(operation));
+        let (type_, pattern) = (ResourceType::from_code(type_), PatternType::from_code(pattern));
+        self.add(change_kind, format_args!("{permission} {principal} from {host} to {operation} {type_}:{pattern}:{name}"));
+    }
+
+    fn change_password(&mut self, change_kind: ChangeKind, user: &str, mechanism: i8) {
+        self.add(change_kind, format_args!("{user} for {}", Mechanism::from_code(mechanism).map_or("SCRAM", Mechanism::name)));
+    }
+
+    fn change_partition(&mut self, image: &MetadataImage, change: &PartitionChangeRecord, is_from_leader: bool) {
+        let Some(topic) = image.topics.topic_by_id(change.topic_id) else { return };
+        let (name, index, leader) = (&topic.name, change.partition_id, change.leader);
+        let Some(before) = topic.partition(index) else { return };
+        self.partitions += 1;
+        let moved = step_of_move(before, change);
+        if let Some((change_kind, target)) = &moved {
+            self.add(*change_kind, format_args!("{name}-{index} to {target:?}"));
+        }
+        if leader == NO_LEADER && before.has_leader() {
+            self.add(ChangeKind::Offline, format_args!("{name}-{index}"));
+        } else if leader >= 0 && leader != before.leader {
+            let is_clean = is_from_leader || before.isr.contains(&leader) || before.elr.contains(&leader);
+            self.add(if is_clean { ChangeKind::Elected } else { ChangeKind::ElectedUnclean }, format_args!("{name}-{index} on broker {leader}"));
+        }
+        // The ISR changes with every move that ends, and that is not a sign of trouble.
+        let (Some(isr), None) = (&change.isr, &moved) else { return };
+        if before.isr.iter().any(|id| !isr.contains(id)) {
+            self.add(ChangeKind::ShrankIsr, format_args!("{name}-{index} to {isr:?}"));
+        } else if isr.len() > before.isr.len() {
+            self.add(ChangeKind::ExpandedIsr, format_args!("{name}-{index} to {isr:?}"));
+        }
+    }
+}
+
+/// Returns how a change affects a reassignment, and the target replicas.
+fn step_of_move(before: &PartitionRegistration, change: &PartitionChangeRecord) -> Option<(ChangeKind, Vec<i32>)> {
+    if change.replicas.is_none() && change.adding_replicas.is_none() && change.removing_replicas.is_none() {
+        return None;
+    }
+    let adding = change.adding_replicas.as_ref().unwrap_or(&before.adding_replicas);
+    let removing = change.removing_replicas.as_ref().unwrap_or(&before.removing_replicas);
+    let mut target = change.replicas.as_ref().unwrap_or(&before.replicas).clone();
+    target.retain(|id| !removing.contains(id));
+    let is_as_at_first = before.replicas.iter().all(|id| target.contains(id) != before.adding_replicas.contains(id));
+    let change_kind = if !adding.is_empty() || !removing.is_empty() {
+        ChangeKind::BeganMove
+    } else if before.is_reassigning() && is_as_at_first {
+        ChangeKind::CancelledMove
+    } else {
+        ChangeKind::FinishedMove
+    };
+    Some((change_kind, target))
+}
+
+fn partitions(count: usize) -> String {
+    format!("{count} partition{}", if count == 1 { "" } else { "s" })
+}

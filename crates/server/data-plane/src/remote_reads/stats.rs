@@ -1,0 +1,121 @@
+//! Counts remote reads for the quota and the metrics, and reports their failures.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_control_plane::config::BrokerConfig;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_replication::partition::Partition;
+use ottla_server_common::warning_limiter::WarningLimiter;
+use ottla_server_common::rate::{Rate, Windows};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::tiers::Failure;
+
+/// The minimum interval between logged failures of one partition.
+const LOG_INTERVAL_MS: u64 = 60_000;
+/// A failure expires if no consumer hits it for this long.
+const FAILURE_EXPIRY_MS: u64 = 300_000;
+
+/// The remote reads of one topic since the start.
+#[derive(Clone, Copy, Default)]
+pub struct Fetches {
+    pub requests: u64,
+    pub errors: u64,
+    pub bytes: u64,
+    pub time: Duration,
+}
+
+/// The latest failure of a partition.
+#[derive(Default)]
+struct LastFailure {
+    /// `None` for a search by time.
+    offset: Option<i64>,
+    /// `None` once the failed offset has been read successfully.
+    reason: Option<String>,
+    at_ms: u64,
+    logged_ms: Option<u64>,
+}
+
+#[derive(Default)]
+struct State {
+    rate: Rate,
+    topics: BTreeMap<String, Fetches>,
+    troubles: BTreeMap<TopicPartition, LastFailure>,
+}
+
+pub struct RemoteReadStats {
+    clock: Arc<dyn Clock>,
+    windows: Windows,
+    warning_limiter: WarningLimiter,
+    state: Mutex<State>,
+}
+
+impl RemoteReadStats {
+    pub(super) fn new(config: &BrokerConfig, clock: Arc<dyn Clock>) -> RemoteReadStats {
+        let count = config.long("remote.log.manager.fetch.quota.window.num").max(1) as usize;
+        let size_ms = config.long("remote.log.manager.fetch.quota.window.size.seconds").max(1) * 1000;
+        RemoteReadStats { clock, windows: Windows { count, size_ms }, warning_limiter: WarningLimiter::default(), state: Mutex::default() }
+    }
+
+    pub(super) fn is_over_quota(&self, config: &BrokerConfig) -> bool {
+        self.throttle_ms(config) > 0
+    }
+
+    /// Returns how long the quota holds new reads back.
+    pub fn throttle_ms(&self, config: &BrokerConfig) -> i64 {
+        let limit = config.long("remote.log.manager.fetch.max.bytes.per.second") as f64;
+        self.state.lock().rate.throttle_ms(self.windows, limit, self.clock.monotonic_ms() as i64)
+    }
+
+    pub(super) fn fetched(&self, partition: &Partition, offset: i64, bytes: usize, time: Duration) {
+        let (name, mut state) = (partition.topic_partition(), self.state.lock());
+        state.rate.record(self.windows, bytes as f64, self.clock.monotonic_ms() as i64);
+        let fetches = state.topics.entry(name.topic.clone()).or_default();
+        fetches.requests += 1;
+        fetches.bytes += bytes as u64;
+        fetches.time += time;
+        if let Some(trouble) = state.troubles.get_mut(name).filter(|trouble| trouble.offset == Some(offset)) {
+            trouble.reason = None;
+        }
+    }
+
+    /// Records a failure and returns its error code. `offset` is `None` for a timestamp search.
+    pub(super) fn failed(&self, partition: &Partition, offset: Option<i64>, failure: Failure) -> ErrorCode {
+        let reason = match (failure, offset) {
+            (Failure::Replica(code), _) => return code,
+            (Failure::Store(cause), Some(offset)) => format!("offset {offset} cannot be read: {cause}"),
+            (Failure::Store(cause), None) => format!("a search by time has failed: {cause}"),
+        };
+        let (name, mut state, now_ms) = (partition.topic_partition(), self.state.lock(), self.clock.monotonic_ms());
+        let fetches = state.topics.entry(name.topic.clone()).or_default();
+        fetches.requests += 1;
+        fetches.errors += 1;
+        let trouble = state.troubles.entry(name.clone()).or_default();
+        let is_told = trouble.logged_ms.is_none_or(|logged_ms| now_ms >= logged_ms + LOG_INTERVAL_MS) && self.warning_limiter.admit(now_ms).is_some();
+        *trouble = LastFailure { offset, reason: Some(reason.clone()), at_ms: now_ms, logged_ms: is_told.then_some(now_ms).or(trouble.logged_ms) };
+        drop(state);
+        if is_told {
+            tracing::error!("{name}: {reason}; its clients keep trying");
+        }
+        ErrorCode::KafkaStorageError
+    }
+
+    /// Returns the counts of the topics that exist.
+    pub fn topics(&self, image: &MetadataImage) -> BTreeMap<String, Fetches> {
+        let mut state = self.state.lock();
+        state.topics.retain(|name, _| image.topics.topic(name).is_some());
+        state.topics.clone()
+    }
+
+    /// Returns why a recent read failed, unless its records have since been read or deleted.
+    pub fn trouble(&self, name: &TopicPartition, log_start_offset: i64) -> Option<String> {
+        let state = self.state.lock();
+        let trouble = state.troubles.get(name).filter(|trouble| self.clock.monotonic_ms() < trouble.at_ms + FAILURE_EXPIRY_MS)?;
+        trouble.reason.clone().filter(|_| trouble.offset.is_none_or(|offset| offset >= log_start_offset))
+    }
+}

@@ -1,0 +1,74 @@
+//! Detects duplicate batches that are no longer in the producer state.
+//!
+//! A producer may retry its last five batches, but a snapshot holds only the last. After a clean
+//! stop or truncation, Kafka rejects the other four, and they are duplicated under a new epoch.
+//! Here the log is searched before rejecting, and compaction keeps the headers for that.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use super::{Log, Writer};
+use crate::storage::errors::StorageError;
+use crate::storage::producer_state::{BatchMetadata, ProducerBatch};
+use crate::storage::segment::Segment;
+
+/// A search gives up after this many bytes, because appends wait for it.
+const MAX_SEARCHED_BYTES: usize = 32 << 20;
+
+impl Log {
+    /// Returns the oldest offset that each producer may retry, searching `segments` if needed.
+    pub(in crate::storage) fn repeatable_from(&self, segments: &[Arc<Segment>]) -> Result<BTreeMap<i64, i64>, StorageError> {
+        let mut oldest = self.writer().producers.oldest_batches();
+        for segment in segments.iter().rev() {
+            if !oldest.values().any(|&(offset, missing)| missing > 0 && offset > segment.base_offset()) {
+                continue;
+            }
+            let mut earlier = BTreeMap::<i64, VecDeque<i64>>::new();
+            segment.visit_headers(0, |header, _| {
+                let wanted = oldest.get(&header.producer_id).filter(|(offset, missing)| *missing > 0 && header.base_offset < *offset);
+                if let Some(&(_, missing)) = wanted {
+                    let last = earlier.entry(header.producer_id).or_default();
+                    last.push_back(header.base_offset);
+                    last.drain(..last.len().saturating_sub(missing));
+                }
+                Ok(true)
+            })?;
+            for (id, last) in earlier {
+                oldest.entry(id).and_modify(|(offset, missing)| (*offset, *missing) = (last[0], *missing - last.len()));
+            }
+        }
+        Ok(oldest.into_iter().map(|(id, (offset, _))| (id, offset)).collect())
+    }
+
+    /// Searches the log for a duplicate of a batch that the producer state rejects.
+    #[cold]
+    pub(super) fn search_duplicate(&self, writer: &Writer, batch: &ProducerBatch) -> Result<Option<BatchMetadata>, StorageError> {
+        let Some(mut end) = writer.producers.forgotten_before(batch) else { return Ok(None) };
+        let (mut offsets, mut searched_bytes) = (64, 0);
+        while end > self.log_start_offset() && searched_bytes < MAX_SEARCHED_BYTES {
+            let Some(segment) = self.segments().range(..end).next_back().map(|(_, segment)| segment.clone()) else { break };
+            let start = (end - offsets).max(segment.base_offset());
+            let (mut found, mut is_passed) = (None, false);
+            if let Some(from) = segment.position_of(start)? {
+                segment.visit_headers(from, |header, _| {
+                    searched_bytes += header.size_bytes();
+                    if header.base_offset < end && header.producer_id == batch.producer_id && !header.is_control() {
+                        let is_of_epoch = header.producer_epoch == batch.producer_epoch;
+                        is_passed |= !is_of_epoch || header.base_sequence <= batch.base_sequence;
+                        if is_of_epoch && (header.base_sequence, header.last_sequence()) == (batch.base_sequence, batch.last_sequence) {
+                            let (last_offset, offset_delta) = (header.last_offset(), header.last_offset_delta);
+                            let (last_sequence, timestamp) = (batch.last_sequence, header.max_timestamp);
+                            found = Some(BatchMetadata { last_sequence, last_offset, offset_delta, timestamp });
+                        }
+                    }
+                    Ok(header.next_offset() < end && searched_bytes < MAX_SEARCHED_BYTES)
+                })?;
+            }
+            if is_passed {
+                return Ok(found);
+            }
+            (end, offsets) = (start, (offsets * 2).min(1 << 30));
+        }
+        Ok(None)
+    }
+}

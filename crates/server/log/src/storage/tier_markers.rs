@@ -1,0 +1,38 @@
+//! Empty marker files that persist a tiered log's state. Apache Kafka ignores them.
+
+use std::path::Path;
+
+use super::errors::StorageError;
+use super::fs;
+
+/// Marks a log that may lack uploaded records, until checked against the store or a leader.
+///
+/// Invariant: the file is durable before the recovery point, which showed the loss, is lowered.
+pub(super) const LOST_END: &str = "lost-end";
+
+/// The log is tiered. Its topic's configs may no longer show that when the node starts again.
+pub(super) const TIERED: &str = "tiered";
+
+/// The marker files found in a log's directory.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct TierMarkers {
+    pub(super) has_lost_end: bool,
+    pub(super) was_tiered: bool,
+}
+
+pub(super) fn write_lost_end(dir: &Path, has_lost_end: bool) -> Result<(), StorageError> {
+    let path = dir.join(LOST_END);
+    // A file that a power cut brings back costs only one more comparison.
+    unless_full(if has_lost_end { fs::write(&path, &[]).and_then(|()| fs::sync_dir(dir)) } else { fs::remove_file(&path) })
+}
+
+/// Does not sync, because the directory is synced before any local segment is deleted.
+pub(super) fn write_tiered(dir: &Path, is_tiered: bool) -> Result<(), StorageError> {
+    let path = dir.join(TIERED);
+    unless_full(if is_tiered { fs::write(&path, &[]) } else { fs::remove_file(&path) })
+}
+
+/// A full disk must not take the log offline.
+fn unless_full(result: Result<(), StorageError>) -> Result<(), StorageError> {
+    result.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
+}

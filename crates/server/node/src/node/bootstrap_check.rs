@@ -1,0 +1,197 @@
+//! Decides whether an unformatted node may bootstrap its own cluster. It may not if its properties
+//! name other nodes, which would put two clusters behind the same addresses. Apache Kafka never
+//! does, and requires `kafka-storage format` first.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
+
+use ottla_control_plane::config::{BrokerConfig, Endpoint};
+use ottla_wire::internal::Collect;
+
+use super::parts::server_address;
+use crate::net::host_name;
+
+/// The default controller port, as in Kafka's examples.
+const DEFAULT_CONTROLLER_PORT: u16 = 9093;
+
+/// The properties name other nodes.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum OtherNodes {
+    #[error(
+        "{dir} is not formatted, and {found}. Format it first: kafka-storage format --cluster-id ID --config FILE{options}, with the same ID \
+         on each node"
+    )]
+    NotFormatted { dir: String, found: String, options: &'static str },
+    #[error("{0}, and process.roles is not set; set process.roles=broker,controller")]
+    NoRoles(String),
+}
+
+/// Checks that the properties describe a single-node cluster, unless the directory settles that.
+pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), OtherNodes> {
+    if is_formatted && config.roles_are_given() {
+        return Ok(());
+    }
+    let Some((found, options)) = other_nodes(config) else { return Ok(()) };
+    if !is_formatted {
+        let dir = config.metadata_log_dir.display().to_string();
+        return Err(OtherNodes::NotFormatted { dir, found, options });
+    }
+    // One server may be this node under an old name, but several voters or servers are those of a
+    // cluster, which needs nodes with roles.
+    let is_list = |name: &str| config.value(name).as_list().is_some_and(|list| list.len() > 1);
+    if is_list("controller.quorum.voters") || is_list("controller.quorum.bootstrap.servers") {
+        return Err(OtherNodes::NoRoles(found));
+    }
+    Ok(())
+}
+
+/// Returns the setting that names other nodes, and the options for `kafka-storage format` that fit.
+pub(super) fn other_nodes(config: &BrokerConfig) -> Option<(String, &'static str)> {
+    if let Some(found) = other_voters(config) {
+        return Some((found, ""));
+    }
+    if !config.is_controller() {
+        return Some(("process.roles=broker leaves the controller to other nodes".to_owned(), " --no-initial-controllers"));
+    }
+    if !config.is_broker() && config.quorum_voters().next().is_none() {
+        return Some(("process.roles=controller leaves the topics to other nodes".to_owned(), " --standalone"));
+    }
+    Some((other_bootstrap_server(config)?, " --initial-controllers LIST (or --no-initial-controllers to join a cluster)"))
+}
+
+/// Returns the setting that names another controller.
+pub(super) fn other_controllers(config: &BrokerConfig) -> Option<String> {
+    other_voters(config).or_else(|| other_bootstrap_server(config))
+}
+
+fn other_voters(config: &BrokerConfig) -> Option<String> {
+    let ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect_set();
+    let names: Vec<String> = ids.iter().map(i32::to_string).collect();
+    let nodes = if ids.len() == 1 { "node" } else { "nodes" };
+    ids.iter().any(|&id| id != config.node_id).then(|| format!("controller.quorum.voters names {nodes} {}", names.join(", ")))
+}
+
+fn other_bootstrap_server(config: &BrokerConfig) -> Option<String> {
+    let servers = config.value("controller.quorum.bootstrap.servers").as_list().unwrap_or_default();
+    let ports = controller_ports(config);
+    let is_own = |server: &&String| {
+        if config.quorum_voters().any(|(_, own)| own.eq_ignore_ascii_case(server)) {
+            return true;
+        }
+        let Some((host, port)) = server_address(server) else { return false };
+        let is_of_neighbour = servers.len() > 1 && listens_elsewhere(&host, config);
+        (ports.contains(&port) || ports.contains(&0)) && is_this_machine(&host, config) && !is_of_neighbour
+    };
+    let other = servers.iter().find(|server| !is_own(server))?;
+    Some(format!("controller.quorum.bootstrap.servers names {other}, which is not this node's controller"))
+}
+
+/// Returns whether `host` is an address, and this node's controller listens only on others. Several
+/// nodes on one machine can differ in nothing else.
+fn listens_elsewhere(host: &str, config: &BrokerConfig) -> bool {
+    let Ok(address) = host.parse::<IpAddr>() else { return false };
+    let is_other = |own: IpAddr| own != address && !own.is_unspecified();
+    let mut listeners = config.controller_listeners().peekable();
+    listeners.peek().is_some() && listeners.all(|endpoint| endpoint.host.as_deref().and_then(|own| own.parse().ok()).is_some_and(is_other))
+}
+
+/// Returns the ports at which others reach this node's controller; there is at least one.
+fn controller_ports(config: &BrokerConfig) -> Vec<u16> {
+    let listeners = config.controller_listeners().chain(&config.advertised_controller_listeners);
+    let ports: Vec<u16> = listeners.map(|endpoint| endpoint.port).collect();
+    if ports.is_empty() { vec![DEFAULT_CONTROLLER_PORT] } else { ports }
+}
+
+/// Returns whether `host` is a name or an address of the machine on which this node runs. A name
+/// that the node is configured with counts without a lookup, because in a container perhaps only
+/// other machines can resolve it.
+fn is_this_machine(host: &str, config: &BrokerConfig) -> bool {
+    let machine = host_name::of_machine();
+    let listeners = config.listeners.iter().chain(&config.advertised_listeners).chain(&config.advertised_controller_listeners);
+    let mut names = listeners.filter_map(|endpoint: &Endpoint| endpoint.host.as_deref()).chain(["localhost", &machine]);
+    if names.any(|name| name.eq_ignore_ascii_case(host)) {
+        return true;
+    }
+    let addresses: Vec<IpAddr> = (host, 0).to_socket_addrs().map(|all| all.map(|address| address.ip()).collect()).unwrap_or_default();
+    // A machine may have a name with an IPv6 address although IPv6 is off.
+    let (v4, v6): (Vec<IpAddr>, Vec<IpAddr>) = addresses.into_iter().partition(IpAddr::is_ipv4);
+    let addresses = if v4.is_empty() { v6 } else { v4 };
+    !addresses.is_empty() && addresses.iter().copied().all(is_local)
+}
+
+/// Returns whether this is an address of the machine. The system binds a socket only to such
+/// addresses, unless `ip_nonlocal_bind` allows all of them. The function detects that setting with
+/// an address that no machine has. It sends nothing.
+fn is_local(address: IpAddr) -> bool {
+    let nobodys: IpAddr = match address {
+        IpAddr::V4(_) => Ipv4Addr::new(192, 0, 2, 1).into(),
+        IpAddr::V6(_) => Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into(),
+    };
+    let can_have = |address: IpAddr| UdpSocket::bind((address, 0)).is_ok();
+    address.is_loopback() || can_have(address) && !can_have(nobodys)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs the check on the relevant properties of Apache's example file, plus `more`.
+    fn checked(more: &[(&str, &str)]) -> Result<(), String> {
+        let common = [
+            ("process.roles", "broker,controller"),
+            ("node.id", "1"),
+            ("log.dirs", "/new"),
+            ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+            ("controller.listener.names", "CONTROLLER"),
+        ];
+        let properties = common.iter().chain(more).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        check(&BrokerConfig::from_properties(&properties).expect("valid"), false).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_single_node_recognizes_itself_under_any_host_name() {
+        let machine = host_name::of_machine();
+        let advertised = ("advertised.listeners", "PLAINTEXT://kafka.example.org:9092,CONTROLLER://kafka.example.org:19093");
+        for (name, value) in [
+            ("controller.quorum.voters", "1@localhost:9093"),
+            ("controller.quorum.voters", "1@127.0.0.1:9093"),
+            ("controller.quorum.voters", "1@broker:29093"),
+            ("controller.quorum.bootstrap.servers", "localhost:9093"),
+            ("controller.quorum.bootstrap.servers", "127.0.0.1:9093"),
+            ("controller.quorum.bootstrap.servers", "[::1]:9093"),
+            ("controller.quorum.bootstrap.servers", "KAFKA.example.org:9093"),
+            ("controller.quorum.bootstrap.servers", "kafka.example.org:19093"),
+            ("controller.quorum.bootstrap.servers", &format!("{machine}:9093")),
+        ] {
+            assert_eq!(checked(&[advertised, (name, value)]), Ok(()), "{name}={value}");
+        }
+    }
+
+    #[test]
+    fn a_multi_node_cluster_must_be_formatted_first() {
+        for (name, value, found) in [
+            ("controller.quorum.voters", "1@10.0.0.1:9093,2@10.0.0.2:9093,3@10.0.0.3:9093", "controller.quorum.voters names nodes 1, 2, 3"),
+            (
+                "controller.quorum.bootstrap.servers",
+                "localhost:9093,localhost:9193",
+                "controller.quorum.bootstrap.servers names localhost:9193, which is not this node's controller",
+            ),
+            (
+                "controller.quorum.bootstrap.servers",
+                "192.0.2.1:9093",
+                "controller.quorum.bootstrap.servers names 192.0.2.1:9093, which is not this node's controller",
+            ),
+        ] {
+            let said = checked(&[(name, value)]).expect_err("refused");
+            assert!(said.starts_with(&format!("/new is not formatted, and {found}. Format it first: kafka-storage format")), "{said}");
+        }
+        let neighbours = [
+            ("listeners", "PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"),
+            ("controller.quorum.bootstrap.servers", "127.0.0.1:9093,127.0.0.2:9093"),
+        ];
+        assert!(checked(&neighbours).expect_err("refused").contains("names 127.0.0.2:9093"));
+        let broker =
+            [("process.roles", "broker"), ("listeners", "PLAINTEXT://:9092"), ("controller.quorum.bootstrap.servers", "localhost:9093")];
+        assert!(checked(&broker).expect_err("refused").contains("process.roles=broker"));
+    }
+}

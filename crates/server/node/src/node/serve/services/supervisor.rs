@@ -1,0 +1,235 @@
+//! Supervises one service process: starts it, pings it, restarts it with backoff, and stops it.
+//!
+//! Invariant: every wait for the process has a timeout, so it cannot block the node's shutdown.
+
+use std::collections::BTreeMap;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use ottla_service::colocated::messages::{ServiceCommand, Report};
+use ottla_service::colocated::{Ready, ServiceContext, child};
+use ottla_service::loggers::{LogFormat, loggers};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::internal::Backoff;
+use ottla_wire::internal::service_report::State;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::net::UnixStream;
+use tokio::process::{Child, Command};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
+use tracing::{error, info, warn};
+
+use super::STOP_TIMEOUT;
+use crate::service_states;
+
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
+/// The uptime after which the restart backoff is reset.
+const STEADY_AFTER: Duration = Duration::from_secs(60);
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// Missed pings are counted, not timed, because the node may have been frozen with the service.
+const SILENT_AFTER_PINGS: u32 = 3;
+const KILL_AFTER_PINGS: u32 = 30;
+/// How long a process may take to confirm that it stops, and to go after it was killed.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A signal for the whole process group reaches the node within this time.
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(1);
+
+type Levels = watch::Receiver<BTreeMap<String, Option<String>>>;
+
+struct Process {
+    child: Child,
+    commands: mpsc::UnboundedSender<ServiceCommand>,
+    reports: Lines<BufReader<tokio::net::unix::OwnedReadHalf>>,
+    /// Writes commands in a separate task, because a frozen process may not drain its socket.
+    _writer: JoinSet<()>,
+}
+
+impl Process {
+    fn start(name: &str, format: LogFormat) -> std::io::Result<Process> {
+        let (command, socket) = child::command(name, format)?;
+        socket.set_nonblocking(true)?;
+        let (reader, mut writer) = UnixStream::from_std(socket)?.into_split();
+        let child = Command::from(command).kill_on_drop(true).spawn()?;
+        let ((commands, mut waiting), mut writing) = (mpsc::unbounded_channel::<ServiceCommand>(), JoinSet::new());
+        writing.spawn(async move {
+            while let Some(order) = waiting.recv().await {
+                let _ = writer.write_all(order.to_line().as_bytes()).await;
+            }
+        });
+        Ok(Process { child, commands, reports: BufReader::new(reader).lines(), _writer: writing })
+    }
+
+    fn tell(&self, order: ServiceCommand) {
+        let _ = self.commands.send(order);
+    }
+
+    /// Returns `None` when the process has ended.
+    async fn report(&mut self) -> Option<Report> {
+        Report::from_line(&self.reports.next_line().await.ok()??)
+    }
+
+    /// Returns how the process has ended, or `None` if it had to be killed.
+    async fn end(&mut self, by: Instant) -> Option<ExitStatus> {
+        let status = timeout_at(by, self.child.wait()).await.ok().and_then(Result::ok);
+        if status.is_none() {
+            let _ = timeout(RESPONSE_TIMEOUT, self.child.kill()).await;
+        }
+        status
+    }
+
+    /// Returns whether the process has ended by itself.
+    async fn stop(&mut self, by: Instant) -> bool {
+        if let Some(id) = self.child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            // A process that was only suspended can still save its work.
+            let _ = kill_process(id, Signal::CONT);
+        }
+        self.tell(ServiceCommand::Stop);
+        let answers = timeout(RESPONSE_TIMEOUT, self.report()).await.is_ok();
+        self.end(if answers { by } else { Instant::now() }).await.is_some()
+    }
+}
+
+fn describe(status: Option<ExitStatus>) -> String {
+    match status.map(|status| (status, status.signal())) {
+        Some((_, Some(signal))) if signal == Signal::KILL.as_raw() => "it was killed, perhaps because memory was short".to_owned(),
+        Some((status, _)) => format!("it has ended with {status}"),
+        None => "it has closed its socket to the node".to_owned(),
+    }
+}
+
+pub(super) struct Supervisor {
+    name: &'static str,
+    format: LogFormat,
+    process: Option<Process>,
+    /// When the process became ready.
+    ready_at: Option<Instant>,
+    /// Set until the first start has succeeded or failed.
+    first: Option<oneshot::Sender<Result<Ready, String>>>,
+}
+
+impl Supervisor {
+    pub(super) fn new(name: &'static str, format: LogFormat) -> Supervisor {
+        Supervisor { name, format, process: None, ready_at: None, first: None }
+    }
+
+    /// Starts the service once its context arrives. A failed first start is not retried.
+    pub(super) async fn run(
+        mut self,
+        context: oneshot::Receiver<ServiceContext>,
+        first: oneshot::Sender<Result<Ready, String>>,
+        stop: oneshot::Receiver<Instant>,
+    ) {
+        (self.first, self.process) = (Some(first), Process::start(self.name, self.format).ok());
+        let keeping = async {
+            if let Ok(context) = context.await {
+                self.keep(context).await;
+            }
+            std::future::pending().await
+        };
+        let by = tokio::select! {
+            biased;
+            by = stop => by.unwrap_or_else(|_| Instant::now()),
+            by = keeping => by,
+        };
+        if let Some(process) = &mut self.process
+            && !process.stop(by).await
+        {
+            warn!("killed the service {}, because it did not stop in time", self.name);
+        }
+    }
+
+    async fn keep(&mut self, mut context: ServiceContext) {
+        let (name, mut failures) = (self.name, 0);
+        loop {
+            let cause = self.run_process(&mut context).await;
+            self.process = None;
+            if let Some(first) = self.first.take() {
+                return drop(first.send(Err(cause)));
+            }
+            if self.ready_at.take().is_some_and(|at| at.elapsed() > STEADY_AFTER) {
+                failures = 0;
+            }
+            let pause = RESTART_BACKOFF.exact(failures);
+            error!("the service {name} has stopped, and starts again in {} ms: {cause}", pause.as_millis());
+            service_states::note_end(name, SystemClock::shared().now_ms(), cause);
+            sleep(pause).await;
+            failures += 1;
+        }
+    }
+
+    /// Runs one process to its end, and returns the cause of that.
+    async fn run_process(&mut self, context: &mut ServiceContext) -> String {
+        let name = self.name;
+        let process = match self.process.take().map_or_else(|| Process::start(name, self.format), Ok) {
+            Ok(process) => self.process.insert(process),
+            Err(error) => return format!("cannot start its process: {error}"),
+        };
+        let mut levels: Levels = loggers().changes();
+        process.tell(ServiceCommand::Levels(levels.borrow_and_update().clone()));
+        process.tell(ServiceCommand::Start(Box::new(context.clone())));
+        let (mut pings, mut unanswered, mut failure) = (interval(PING_INTERVAL), 0, None);
+        pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let report = tokio::select! {
+                biased;
+                report = process.report() => report,
+                Ok(()) = levels.changed() => {
+                    process.tell(ServiceCommand::Levels(levels.borrow_and_update().clone()));
+                    continue;
+                }
+                _ = pings.tick() => {
+                    if unanswered == KILL_AFTER_PINGS {
+                        process.end(Instant::now()).await;
+                        return format!("it did not answer for {} s, so the node has killed it", (PING_INTERVAL * unanswered).as_secs());
+                    }
+                    if unanswered == SILENT_AFTER_PINGS && self.ready_at.is_some() {
+                        warn!("the service {name} does not answer");
+                        service_states::note(name, State::Silent);
+                    }
+                    unanswered += 1;
+                    process.tell(ServiceCommand::Ping);
+                    continue;
+                }
+            };
+            if std::mem::take(&mut unanswered) > SILENT_AFTER_PINGS && report.is_some() && self.ready_at.is_some() {
+                info!("the service {name} answers again");
+                service_states::note(name, State::Running);
+            }
+            match report {
+                Some(Report::Alive(used)) => used.iter().for_each(|logger| loggers().see(logger)),
+                Some(Report::Ready(ready)) => {
+                    keep_address(context, &ready);
+                    self.ready_at = Some(Instant::now());
+                    service_states::note(name, State::Running);
+                    process.tell(ServiceCommand::Ping);
+                    match self.first.take() {
+                        Some(first) => drop(first.send(Ok(ready))),
+                        None => info!("the service {name} is ready again on {}", ready.url),
+                    }
+                }
+                Some(Report::Signalled) => {
+                    sleep(SIGNAL_TIMEOUT).await;
+                    process.stop(Instant::now() + STOP_TIMEOUT).await;
+                    return "it received a stop signal".to_owned();
+                }
+                Some(Report::Failed(reason)) => failure = Some(reason),
+                None => {
+                    let status = process.end(Instant::now() + RESPONSE_TIMEOUT).await;
+                    return failure.unwrap_or_else(|| describe(status));
+                }
+            }
+        }
+    }
+}
+
+/// Makes a restarted process reuse this one's port and link.
+fn keep_address(context: &mut ServiceContext, ready: &Ready) {
+    let is_own = ["listeners", "port"].iter().all(|key| !context.properties.contains_key(*key));
+    if let Some((host, (_, port))) = context.listen.strip_suffix(":0").zip(ready.url.rsplit_once(':')).filter(|_| is_own) {
+        context.listen = format!("{host}:{port}");
+    }
+    context.token.clone_from(&ready.token);
+}

@@ -1,0 +1,320 @@
+//! The fetch state of the partitions that one fetcher replicates from one leader. Its only I/O is
+//! to the logs; [`super::fetcher`] has the tasks and connections. Source: `AbstractFetcherThread`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use tokio::sync::oneshot;
+use tracing::{debug, warn};
+
+use super::follower::{EpochEnd, Position, backoff_ms};
+use super::host::Host;
+use super::leader_session::{LeaderSession, PartitionKey};
+use super::partition::{FetchedRecords, Partition, PartitionAppendError};
+use super::tier_rebuild::{Cause, Outcome};
+
+/// The maximum pause of a partition after the replication quota was exceeded.
+const THROTTLE_PAUSE_MS: u64 = 100;
+/// A fetch offset that always diverges in the leader's epoch. The leader returns its log start and
+/// end without counting the fetch as progress. ListOffsets would need an ACL on the topic.
+const PROBE_OFFSET: i64 = i64::MAX;
+
+/// How often a lagging follower checks whether it can skip ahead to the uploaded offset.
+const SKIP_AGAIN_MS: u64 = 1000;
+/// Replaces [`SKIP_AGAIN_MS`] after two store failures, so that replication gets most of the time.
+const SKIP_AFTER_FAILURES_MS: u64 = 60_000;
+
+/// The rebuilds of a tiered partition; see [`super::tier_rebuild`].
+#[derive(Default)]
+struct Rebuilds {
+    /// The rebuild ends when this is dropped.
+    running: Option<(Cause, oneshot::Receiver<Outcome>)>,
+    next_skip_ms: u64,
+    failures: u32,
+}
+
+/// A partition that a fetcher copies.
+struct Followed {
+    partition: Arc<Partition>,
+    leader_epoch: i32,
+    /// When a response last left the follower with all committed records.
+    caught_up_ms: Option<u64>,
+    /// Whether the log is known to continue the leader's. Checked only before the first fetch and
+    /// after a truncation, because later the leader may be adding the replica to the ISR.
+    is_start_settled: bool,
+    failures: u32,
+}
+
+impl Followed {
+    fn append(&mut self, host: &Host, asked: Position, data: &PartitionData) -> Result<Position, PartitionAppendError> {
+        let records = records_of(data);
+        let now_ms = host.clock.monotonic_ms();
+        if self.is_throttled(host, now_ms) {
+            host.follower_throttle.record(records.len(), now_ms);
+        }
+        let fetched = FetchedRecords {
+            fetch_offset: asked.fetch_offset,
+            records,
+            high_watermark: data.high_watermark,
+            log_start_offset: data.log_start_offset,
+        };
+        let position = self.partition.append_as_follower(self.leader_epoch, &fetched)?;
+        self.partition.copy_state.copied(data.high_watermark);
+        if !records.is_empty() {
+            host.counters.incoming.add(records.len(), self.partition.registration().adding_replicas.contains(&host.broker_id));
+        }
+        if position.fetch_offset >= data.high_watermark {
+            self.caught_up_ms = Some(now_ms);
+        }
+        Ok(position)
+    }
+
+    /// Returns whether the replication quota applies. It exempts ISR members and followers caught
+    /// up within `replica.lag.time.max.ms`: the high watermark, and so producers, wait for them.
+    fn is_throttled(&self, host: &Host, now_ms: u64) -> bool {
+        self.caught_up_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) > host.max_lag_ms)
+            && host.follower_throttle.applies_to(&host.image(), host.broker_id, self.partition.topic_partition())
+            && !self.partition.registration().isr.contains(&host.broker_id)
+    }
+}
+
+/// The partitions that one fetcher replicates from one leader.
+pub(crate) struct FetchStates {
+    leader: i32,
+    host: Arc<Host>,
+    /// `replica.fetch.backoff.ms`.
+    max_backoff_ms: u64,
+    followed: BTreeMap<PartitionKey, Followed>,
+    /// The incremental fetch session with the leader.
+    pub(crate) session: LeaderSession,
+    /// The partitions in backoff, with the time of their next fetch.
+    retries: BTreeMap<PartitionKey, u64>,
+    rebuilds: BTreeMap<PartitionKey, Rebuilds>,
+    /// The partitions whose position must not be reported before a sync.
+    syncing: Vec<PartitionKey>,
+}
+
+impl FetchStates {
+    pub(crate) fn new(leader: i32, host: Arc<Host>, max_backoff_ms: u64) -> FetchStates {
+        FetchStates {
+            leader,
+            host,
+            max_backoff_ms,
+            followed: BTreeMap::new(),
+            session: LeaderSession::default(),
+            retries: BTreeMap::new(),
+            rebuilds: BTreeMap::new(),
+            syncing: Vec::new(),
+        }
+    }
+
+    /// Starts replicating a partition under this leader epoch.
+    pub(crate) fn follow(&mut self, key: PartitionKey, partition: Arc<Partition>, leader_epoch: i32) {
+        self.leave(key);
+        self.followed.insert(key, Followed { partition, leader_epoch, caught_up_ms: None, is_start_settled: false, failures: 0 });
+        self.begin(key);
+    }
+
+    /// Returns a partition that is copied, and its leader epoch.
+    pub(crate) fn followed(&self, key: PartitionKey) -> Option<(Arc<Partition>, i32)> {
+        self.followed.get(&key).map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
+    }
+
+    /// Fetches a partition from the end of its log on.
+    fn begin(&mut self, key: PartitionKey) {
+        let Some(followed) = self.followed.get(&key) else { return };
+        let position = followed.partition.position(followed.leader_epoch);
+        self.settle(key, position);
+    }
+
+    pub(crate) fn leave(&mut self, key: PartitionKey) {
+        self.followed.remove(&key);
+        self.rebuilds.remove(&key);
+        self.retries.remove(&key);
+        self.session.forget(key);
+        self.session.order.remove(&key);
+    }
+
+    /// Resumes partitions whose backoff has ended. Returns the milliseconds to the next retry.
+    pub(crate) fn retry(&mut self) -> Option<u64> {
+        let now_ms = self.host.clock.monotonic_ms();
+        let due: Vec<PartitionKey> = self.retries.iter().filter(|&(_, &at_ms)| at_ms <= now_ms).map(|(&key, _)| key).collect();
+        for key in due {
+            self.retries.remove(&key);
+            self.begin(key);
+        }
+        self.retries.values().min().map(|&at_ms| at_ms.saturating_sub(now_ms))
+    }
+
+    /// Waits for the fsyncs that `flush.messages` requires before the next fetch reports the new
+    /// offsets. They started with the appends, so they run concurrently.
+    pub(crate) async fn synced(&mut self) {
+        while let Some(key) = self.syncing.pop() {
+            let Some(followed) = self.followed.get(&key) else { continue };
+            followed.partition.synced_as_follower().await;
+            if followed.partition.leader_to_follow() == Some((self.leader, followed.leader_epoch)) {
+                self.begin(key);
+            } else {
+                // The sync has failed, or the partition has another leader epoch.
+                self.leave(key);
+            }
+        }
+    }
+
+    /// Applies one partition's fetch response, and records any follow-up work in `unsettled`.
+    pub(crate) fn take(&mut self, key: PartitionKey, data: &PartitionData, unsettled: &mut FollowUps) {
+        let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
+        if !records_of(data).is_empty() {
+            self.session.order.move_to_end(&key);
+        }
+        let error = ErrorCode::from_code(data.error_code);
+        let result = match error {
+            ErrorCode::None if asked.fetch_offset == PROBE_OFFSET => {
+                return self.restart(key, Ok(data.log_start_offset), Ok(data.diverging_epoch.end_offset));
+            }
+            // Ignore the rest of the response until the divergence is resolved.
+            ErrorCode::None if data.diverging_epoch.epoch >= 0 => {
+                let leader = EpochEnd { epoch: data.diverging_epoch.epoch, end_offset: data.diverging_epoch.end_offset };
+                return unsettled.diverging.push((key, leader));
+            }
+            ErrorCode::None => match followed.partition.has_hole(asked.fetch_offset, records_of(data)) {
+                Ok(true) => {
+                    return unsettled.diverging.push((key, EpochEnd { epoch: asked.last_fetched_epoch, end_offset: asked.fetch_offset }));
+                }
+                Ok(false) => {
+                    if asked.fetch_offset < data.high_watermark
+                        && let Some(offset) =
+                            followed.partition.min_skip_offset(records_of(data)).filter(|offset| *offset < data.high_watermark)
+                        && self.rebuilds.get(&key).is_none_or(|rebuilds| rebuilds.next_skip_ms <= self.host.clock.monotonic_ms())
+                    {
+                        return unsettled.tiered.push((key, Cause::Behind(offset)));
+                    }
+                    followed.append(&self.host, asked, data)
+                }
+                Err(error) => Err(error),
+            },
+            ErrorCode::OffsetMovedToTieredStorage => return unsettled.tiered.push((key, Cause::Moved)),
+            ErrorCode::OffsetOutOfRange => return unsettled.out_of_range.push(key),
+            error => Err(PartitionAppendError::Refused(error)),
+        };
+        self.settle(key, result);
+    }
+
+    /// Stops fetching a partition until its rebuild finishes and [`FetchStates::resume`] is called.
+    pub(crate) fn suspend(&mut self, key: PartitionKey, cause: Cause) -> oneshot::Sender<Outcome> {
+        let (sender, receiver) = oneshot::channel();
+        self.session.forget(key);
+        self.rebuilds.entry(key).or_default().running = Some((cause, receiver));
+        sender
+    }
+
+    /// Resumes fetching a partition if its rebuild has finished.
+    pub(crate) fn resume(&mut self, key: PartitionKey) {
+        let (Some(followed), Some(rebuilds)) = (self.followed.get(&key), self.rebuilds.get_mut(&key)) else { return };
+        let Some((cause, Ok(outcome))) = rebuilds.running.as_mut().map(|(cause, outcome)| (*cause, outcome.try_recv())) else { return };
+        let (now_ms, failures) = (self.host.clock.monotonic_ms(), if outcome.is_ok() { 0 } else { rebuilds.failures + 1 });
+        *rebuilds =
+            Rebuilds { running: None, next_skip_ms: now_ms + if failures > 1 { SKIP_AFTER_FAILURES_MS } else { SKIP_AGAIN_MS }, failures };
+        let Err(problem) = outcome else { return self.begin(key) };
+        let name = followed.partition.topic_partition();
+        // The first attempt often fails because the remote segment list lags slightly.
+        if failures > 1 && failures.is_power_of_two() {
+            warn!("{name}: could not continue after the records in remote storage, trying again: {problem}");
+        }
+        if cause == Cause::Moved {
+            followed.partition.copy_state.failed();
+            self.retries.insert(key, now_ms + backoff_ms(failures + 3, self.max_backoff_ms));
+        } else {
+            self.begin(key);
+        }
+    }
+
+    /// Resumes fetching after the log was truncated.
+    pub(crate) fn changed(&mut self, key: PartitionKey, position: Result<Position, PartitionAppendError>) {
+        let asked = self.session.position(key);
+        self.followed.entry(key).and_modify(|followed| followed.is_start_settled = false);
+        self.settle(key, changed_from(asked, position));
+    }
+
+    /// Resets a possibly out-of-range partition from the leader's log start and end offsets.
+    pub(crate) fn restart(&mut self, key: PartitionKey, start: Result<i64, ErrorCode>, end: Result<i64, ErrorCode>) {
+        let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
+        let restarted = match (start, end) {
+            (Ok(start), Ok(end)) => changed_from(Some(asked), followed.partition.restart_as_follower(followed.leader_epoch, start, end)),
+            (Err(error), _) | (_, Err(error)) => Err(PartitionAppendError::Refused(error)),
+        };
+        followed.is_start_settled |= restarted.is_ok();
+        self.settle(key, restarted);
+    }
+
+    /// Resumes fetching at the new position, backs off on error, or stops on a leader epoch change.
+    fn settle(&mut self, key: PartitionKey, result: Result<Position, PartitionAppendError>) {
+        let Some(followed) = self.followed.get_mut(&key) else { return };
+        let error = match result {
+            Ok(position) => {
+                if !followed.is_start_settled && followed.partition.must_ask_for_start() {
+                    let question = Position { fetch_offset: PROBE_OFFSET, last_fetched_epoch: followed.leader_epoch, ..position };
+                    return self.session.want(key, followed.leader_epoch, question);
+                }
+                (followed.is_start_settled, followed.failures) = (true, 0);
+                let host = &self.host;
+                let now_ms = host.clock.monotonic_ms();
+                if followed.is_throttled(host, now_ms) && host.follower_throttle.is_exceeded(now_ms) {
+                    // Resume them together, or the first partition would always use up the quota.
+                    self.retries.insert(key, (now_ms + 1).next_multiple_of(THROTTLE_PAUSE_MS));
+                    return self.session.forget(key);
+                }
+                if followed.partition.awaits_sync() {
+                    self.syncing.push(key);
+                }
+                return self.session.want(key, followed.leader_epoch, position);
+            }
+            Err(error) => error,
+        };
+        let name = followed.partition.topic_partition();
+        let is_followed = followed.partition.leader_to_follow() == Some((self.leader, followed.leader_epoch));
+        if !is_followed || matches!(error, PartitionAppendError::Refused(ErrorCode::FencedLeaderEpoch)) {
+            debug!("{name}: waiting for newer metadata: {error}");
+            return self.leave(key);
+        }
+        followed.failures += 1;
+        if matches!(error, PartitionAppendError::Log(_)) {
+            followed.partition.copy_state.failed();
+        }
+        match &error {
+            PartitionAppendError::Log(_) => warn!("{name}: could not copy from broker {}, trying again: {error}", self.leader),
+            PartitionAppendError::Refused(ErrorCode::TopicAuthorizationFailed) if followed.failures == 1 => {
+                warn!("{name}: broker {} does not say where its log starts; give the brokers Describe on the topic", self.leader);
+            }
+            PartitionAppendError::Refused(_) => debug!("{name}: broker {} rejected the replica fetch: {error}", self.leader),
+        }
+        let pause_ms = backoff_ms(followed.failures, self.max_backoff_ms);
+        self.retries.insert(key, self.host.clock.monotonic_ms() + pause_ms);
+        self.session.forget(key);
+    }
+}
+
+fn records_of(data: &PartitionData) -> &[u8] {
+    data.records.as_ref().and_then(|records| records.as_bytes()).map_or(&[], |bytes| bytes)
+}
+
+/// The partitions that need truncation, an offset reset or a rebuild before the next fetch.
+#[derive(Default)]
+pub(crate) struct FollowUps {
+    /// The leader's log has diverged, with the epoch that both may have in common.
+    pub(crate) diverging: Vec<(PartitionKey, EpochEnd)>,
+    /// The leader's log does not have the fetch offset.
+    pub(crate) out_of_range: Vec<PartitionKey>,
+    /// The next records are in remote storage, or may be.
+    pub(crate) tiered: Vec<(PartitionKey, Cause)>,
+}
+
+/// Treats an unchanged position as an error, to avoid a busy loop of identical responses.
+fn changed_from(asked: Option<Position>, result: Result<Position, PartitionAppendError>) -> Result<Position, PartitionAppendError> {
+    match result {
+        Ok(position) if Some(position) == asked => Err(PartitionAppendError::Refused(ErrorCode::OffsetOutOfRange)),
+        result => result,
+    }
+}

@@ -1,0 +1,37 @@
+//! Tracks whether a replica that is reassigned away may hold the last copy of a record.
+//!
+//! A follower quarantines committed records that an election lost when it truncates them. But a
+//! frozen, partitioned or throttled one may be replaced before it reaches the new leader.
+//! Differs: Kafka deletes that log too.
+
+use std::sync::atomic::{AtomicI32, Ordering};
+
+use ottla_log::storage::log::Log;
+
+pub(crate) struct LastCopyTracker {
+    /// The last leader epoch in which a leader has found no divergence in this log.
+    agreed_epoch: AtomicI32,
+    /// The last leader epoch whose election may have lost committed records.
+    maybe_unclean_epoch: AtomicI32,
+}
+
+impl LastCopyTracker {
+    /// Treats all elections up to `leader_epoch` as unverified.
+    pub(super) fn new(leader_epoch: i32) -> LastCopyTracker {
+        LastCopyTracker { agreed_epoch: AtomicI32::new(-1), maybe_unclean_epoch: AtomicI32::new(leader_epoch) }
+    }
+
+    pub(super) fn agree(&self, leader_epoch: i32) {
+        self.agreed_epoch.store(leader_epoch, Ordering::Relaxed);
+    }
+
+    pub(crate) fn doubt(&self, leader_epoch: i32) {
+        self.maybe_unclean_epoch.fetch_max(leader_epoch, Ordering::Relaxed);
+    }
+
+    pub(crate) fn may_have_last_copy(&self, log: &Log) -> bool {
+        // A log has the epochs in which it has led, and those of the records that it has copied.
+        let agreed_epoch = self.agreed_epoch.load(Ordering::Relaxed).max(log.latest_epoch().unwrap_or(-1));
+        log.log_end_offset() > log.local_log_start_offset() && agreed_epoch < self.maybe_unclean_epoch.load(Ordering::Relaxed)
+    }
+}

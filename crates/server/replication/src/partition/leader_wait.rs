@@ -1,0 +1,77 @@
+//! Briefly delays clients that learn of this broker's leadership before it does.
+//!
+//! The old leader tells clients who leads now (KIP-951), and they may ask the new leader before that
+//! has read the same metadata. If it refused them, they would wait for 100 ms or more before they try
+//! again. Kafka refuses them.
+//!
+//! Invariant: a connection waits 50 ms in a second, however many partitions and requests it has
+//! sent to the wrong broker.
+
+use std::sync::MutexGuard;
+use std::time::Duration;
+
+use ottla_wire::internal::sync::Mutex;
+use tokio::time::timeout;
+
+use super::Partition;
+use crate::replica_log::ReplicaLog;
+use crate::waiters::Waiter;
+
+/// How long a client waits for this broker to lead. Metadata spreads within milliseconds.
+const MAX_WAIT_MS: u64 = 50;
+/// The period after which a connection's wait budget is refilled.
+const BUDGET_PERIOD_MS: u64 = 1000;
+/// How long after losing leadership this broker assumes that a client's metadata is stale.
+const STALE_CLIENT_WINDOW_MS: u64 = 1000;
+
+/// A connection's time budget for waiting until this broker becomes leader.
+#[derive(Debug, Default)]
+pub struct LeaderWaitBudget(Mutex<Period>);
+
+#[derive(Debug, Default)]
+struct Period {
+    end_ms: u64,
+    left_ms: u64,
+}
+
+impl LeaderWaitBudget {
+    fn period(&self, now_ms: u64) -> MutexGuard<'_, Period> {
+        let mut period = self.0.lock();
+        if now_ms >= period.end_ms {
+            *period = Period { end_ms: now_ms + BUDGET_PERIOD_MS, left_ms: MAX_WAIT_MS };
+        }
+        period
+    }
+}
+
+impl<L: ReplicaLog> Partition<L> {
+    /// Waits a moment for this broker to become the leader, and returns whether it has. Returns false
+    /// at once if it has led until now, because then the client is the one with old metadata.
+    pub async fn is_about_to_lead(&self) -> bool {
+        self.await_leadership(&LeaderWaitBudget::default()).await
+    }
+
+    /// As [`Partition::is_about_to_lead`], limited by the connection's wait budget.
+    #[doc(hidden)]
+    pub async fn await_leadership(&self, budget: &LeaderWaitBudget) -> bool {
+        let (lost_leadership_ms, begun_ms) = (self.state().lost_leadership_ms, self.host.clock.monotonic_ms());
+        if lost_leadership_ms.is_some_and(|at_ms| begun_ms.saturating_sub(at_ms) < STALE_CLIENT_WINDOW_MS) {
+            return false;
+        }
+        let left_ms = budget.period(begun_ms).left_ms;
+        if left_ms == 0 {
+            return self.state().leading_since.is_some();
+        }
+        let waiter = Waiter::new();
+        let _registration = self.register(&waiter);
+        let leads = async {
+            while self.state().leading_since.is_none() {
+                waiter.woken().await;
+            }
+        };
+        let leads = timeout(Duration::from_millis(left_ms), leads).await.is_ok();
+        let waited_ms = if leads { self.host.clock.monotonic_ms().saturating_sub(begun_ms) } else { left_ms };
+        budget.period(begun_ms).left_ms = left_ms.saturating_sub(waited_ms);
+        leads
+    }
+}

@@ -1,0 +1,100 @@
+//! Runs work on many partitions, and bypasses those whose disk hangs.
+//!
+//! A file system call cannot be cancelled, and any call may hang. So work that the whole broker
+//! waits for runs on a helper thread. If that is stuck, a new one takes the remaining items.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_log::internal::{is_any_stalled, step};
+use ottla_wire::internal::sync::Mutex;
+
+/// How long one item may take while a disk is stalled.
+const STALL_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// What to do with each item.
+pub(super) trait Work: Send + Sync + 'static {
+    type Item: Send + Sync + 'static;
+    type Output: Send + 'static;
+
+    fn run(&self, item: &Self::Item) -> Self::Output;
+
+    /// Called when the caller stops waiting for an item.
+    fn leave(&self, _: &Self::Item) {}
+
+    /// Called when an abandoned item eventually completes.
+    fn finish_abandoned(&self, item: &Self::Item);
+}
+
+struct WorkQueue<W: Work> {
+    work: W,
+    state: Mutex<State<W>>,
+    ended: Condvar,
+}
+
+struct State<W: Work> {
+    due: VecDeque<W::Item>,
+    /// The item that the active helper thread is processing.
+    current: Option<Arc<W::Item>>,
+    outputs: Vec<std::thread::Result<W::Output>>,
+}
+
+/// Processes the items in order. Returns the outputs of those that were not abandoned.
+pub(super) fn run_all<W: Work>(work: W, items: Vec<W::Item>) -> Vec<W::Output> {
+    if items.is_empty() {
+        return Vec::new();
+    }
+    let state = Mutex::new(State { due: items.into(), current: None, outputs: Vec::new() });
+    let round = Arc::new(WorkQueue { work, state, ended: Condvar::new() });
+    round.start_helper();
+    let mut state = round.state();
+    while state.is_running() {
+        let due = state.due.len();
+        state = round.ended.wait_timeout_while(state, STALL_TIMEOUT, |state| state.is_running()).unwrap_or_else(PoisonError::into_inner).0;
+        let is_stuck = state.due.len() == due && is_any_stalled();
+        if let Some(item) = state.current.take_if(|_| is_stuck) {
+            round.work.leave(&item);
+            drop(state);
+            round.start_helper();
+            state = round.state();
+        }
+    }
+    std::mem::take(&mut state.outputs).into_iter().map(|output| output.unwrap_or_else(|panic| resume_unwind(panic))).collect()
+}
+
+impl<W: Work> State<W> {
+    fn is_running(&self) -> bool {
+        self.current.is_some() || !self.due.is_empty()
+    }
+}
+
+impl<W: Work> WorkQueue<W> {
+    fn state(&self) -> MutexGuard<'_, State<W>> {
+        self.state.lock()
+    }
+
+    fn start_helper(self: &Arc<Self>) {
+        let round = Arc::clone(self);
+        if std::thread::Builder::new().name("partitions".to_owned()).spawn(move || round.help()).is_err() {
+            self.help();
+        }
+    }
+
+    fn help(&self) {
+        let mut state = self.state();
+        while let Some(item) = state.due.pop_front().map(Arc::new) {
+            state.current = Some(Arc::clone(&item));
+            drop(state);
+            let output = catch_unwind(AssertUnwindSafe(|| step(|| self.work.run(&item))));
+            state = self.state();
+            if state.current.take_if(|current| Arc::ptr_eq(current, &item)).is_none() {
+                drop(state);
+                return self.work.finish_abandoned(&item);
+            }
+            state.outputs.push(output);
+        }
+        self.ended.notify_one();
+    }
+}

@@ -1,0 +1,126 @@
+//! Tells a fetch session which of its partitions have changed, so that it need not read the others.
+//!
+//! Invariant: a [`Watch`] fires at most once. So a session that its client has abandoned costs each
+//! partition one wake-up, and holds on to no partition.
+//!
+//! No other lock is taken while this module's lock is held.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, MutexGuard};
+
+use ottla_wire::internal::sync::Mutex;
+
+use super::Waiter;
+
+/// The `ended_ms` of a watch that is still active.
+const OPEN: u64 = u64::MAX;
+
+/// The changed partitions of one fetch session, shared with the partitions that it watches.
+#[derive(Debug, Default)]
+pub struct DirtyPartitions {
+    inbox: Mutex<Inbox>,
+    /// When the session's last request arrived.
+    last_fetch_ms: AtomicU64,
+    /// Set when the follower requests an early response, until a fetch consumes the flag.
+    is_hurried: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Inbox {
+    /// The session indexes of the partitions that have changed.
+    places: Vec<usize>,
+    waiter: Option<Arc<Waiter>>,
+}
+
+impl DirtyPartitions {
+    /// Notes a request, which counts as a fetch of every partition that is watched now.
+    pub fn note_fetch(&self, now_ms: u64) {
+        self.last_fetch_ms.store(now_ms, Ordering::Release);
+    }
+
+    /// Drains the session indexes of the changed partitions.
+    pub fn take(&self) -> Vec<usize> {
+        std::mem::take(&mut self.inbox().places)
+    }
+
+    /// Sets the waiter to wake on a change, and wakes it at once if changes are pending.
+    pub fn send_to(&self, waiter: &Arc<Waiter>) {
+        let mut inbox = self.inbox();
+        inbox.waiter = Some(Arc::clone(waiter));
+        if !inbox.places.is_empty() || self.is_hurried.load(Ordering::Acquire) {
+            waiter.wake();
+        }
+    }
+
+    /// Makes the waiting fetch, or else the next one, respond at once.
+    pub fn hurry(&self) {
+        self.is_hurried.store(true, Ordering::Release);
+        self.inbox().waiter.iter().for_each(|waiter| waiter.wake());
+    }
+
+    /// Returns whether [`DirtyPartitions::hurry`] was called since the last call.
+    pub fn take_hurry(&self) -> bool {
+        self.is_hurried.load(Ordering::Acquire) && self.is_hurried.swap(false, Ordering::AcqRel)
+    }
+
+    /// Starts watching the partition at this session index.
+    pub fn watch(self: &Arc<Self>, place: usize) -> WatchGuard {
+        WatchGuard(Arc::new(Watch { dirty: Arc::clone(self), place, ended_ms: AtomicU64::new(OPEN) }))
+    }
+
+    fn inbox(&self) -> MutexGuard<'_, Inbox> {
+        self.inbox.lock()
+    }
+}
+
+/// A fetch session's one-shot subscription to the next change of a partition.
+#[derive(Debug)]
+pub struct Watch {
+    dirty: Arc<DirtyPartitions>,
+    place: usize,
+    /// The time of the session's last request before the end of the watch, or [`OPEN`].
+    ended_ms: AtomicU64,
+}
+
+impl Watch {
+    pub(crate) fn is_open(&self) -> bool {
+        self.ended_ms.load(Ordering::Acquire) == OPEN
+    }
+
+    /// Returns the time of the last request that wanted the partition and found it unchanged.
+    pub(crate) fn last_fetch_ms(&self) -> u64 {
+        // Read first, because a request after the end must not count.
+        let of_session = self.dirty.last_fetch_ms.load(Ordering::Acquire);
+        of_session.min(self.ended_ms.load(Ordering::Acquire))
+    }
+
+    /// Ends the watch and notifies the session, if still active. Returns the waiter to wake.
+    #[must_use]
+    pub(super) fn fire(&self) -> Option<Arc<Waiter>> {
+        let mut inbox = self.end().then(|| self.dirty.inbox())?;
+        inbox.places.push(self.place);
+        inbox.waiter.clone()
+    }
+
+    /// Returns whether the watch was open.
+    fn end(&self) -> bool {
+        let last_fetch_ms = self.dirty.last_fetch_ms.load(Ordering::Acquire);
+        self.ended_ms.compare_exchange(OPEN, last_fetch_ms, Ordering::AcqRel, Ordering::Acquire).is_ok()
+    }
+}
+
+/// Ends its watch when dropped.
+#[derive(Debug)]
+pub struct WatchGuard(Arc<Watch>);
+
+impl WatchGuard {
+    pub fn watch(&self) -> Arc<Watch> {
+        Arc::clone(&self.0)
+    }
+}
+
+impl Drop for WatchGuard {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}

@@ -1,0 +1,100 @@
+//! Distinguishes a cluster from a clone of its disks, which has the same ownership tokens and could
+//! take the store from an idle original.
+//!
+//! A broker's *place* is its advertised hosts, and the path and creation time of its metadata
+//! directory. Only a broker at a place listed in `__remote_log_owner` changes the store or adds
+//! places. So a cluster can move one broker at a time, but a clone is locked out.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use ottla_log::metadata::image::{BrokerRegistration, MetadataImage};
+use ottla_tiered_storage::marker::OwnerRecord;
+use ottla_wire::common::uuid::Uuid;
+use tokio::time::sleep;
+
+use super::takeover::TAKEOVER;
+use super::{State, Tiering};
+
+/// Puts a checksum of the directory into the last four bytes of a random incarnation id. The other
+/// brokers then see it in the registration, which has no field to spare.
+pub fn incarnation_at(metadata_dir: &Path, random: Uuid) -> Uuid {
+    let path = metadata_dir.canonicalize().unwrap_or_else(|_| metadata_dir.to_owned());
+    // Not every file system has a creation time. Inode numbers are not stable on all either.
+    let created = path.metadata().and_then(|it| it.created()).ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    let checksum = crc32c::crc32c(format!("{} {}", path.display(), created.unwrap_or_default().as_nanos()).as_bytes());
+    let (high, low) = random.halves();
+    Uuid::from_u128(u128::from(high as u64) << 64 | u128::from(low as u64 >> 32) << 32 | u128::from(checksum))
+}
+
+fn place(broker: &BrokerRegistration) -> String {
+    let mut hosts = BTreeSet::new();
+    hosts.extend(broker.listeners.iter().map(|it| it.host.as_str()));
+    format!("{}#{:08x}", Vec::from_iter(hosts).join(","), broker.incarnation_id.halves().1 as u32)
+}
+
+fn places(image: &MetadataImage) -> Vec<String> {
+    image.cluster.brokers.values().map(|it| place(it)).collect()
+}
+
+/// Records brokers' locations as they join or move, as this one may be gone when they need it.
+pub(crate) async fn follow(tiering: Arc<Tiering>) {
+    let mut failures = 0_u32;
+    loop {
+        let seen = (places(&tiering.replicas.host().image()), tiering.own_location());
+        let vouched = async {
+            let mut state = tiering.ownership.state.lock().await;
+            tiering.ownership.read_notes(&mut state).await?;
+            if state.notes.places.is_empty() { Ok(()) } else { tiering.vouch_for_others(&mut state).await }
+        };
+        if vouched.await.is_ok() && seen.1.is_some() {
+            failures = 0;
+            tiering.metadata.wait_for(|image| places(image) != seen.0).await;
+        } else {
+            failures = failures.saturating_add(1);
+        }
+        sleep(tiering.pause_after(failures)).await;
+    }
+}
+
+impl Tiering {
+    /// Returns this broker's location, once it has registered. Before that, the metadata is stale.
+    fn own_location(&self) -> Option<String> {
+        let is_registered = self.replicas.host().is_registered();
+        self.replicas.host().image().cluster.broker(self.broker_id()).filter(|_| is_registered).map(|it| place(it))
+    }
+
+    fn is_at_known_location(&self, state: &State) -> bool {
+        self.own_location().is_some_and(|own| state.notes.places.is_empty() || state.notes.places.contains(&own))
+    }
+
+    /// Fails for a broker at an unknown location, until a known broker or the operator confirms it.
+    pub(super) async fn check_not_a_clone(&self, state: &mut State) -> Result<(), String> {
+        if !self.is_at_known_location(state) {
+            self.ownership.read_notes(state).await?;
+        }
+        if self.is_at_known_location(state) {
+            return Ok(());
+        }
+        self.own_location().ok_or("this broker has not registered yet")?;
+        let code = format!("moved-{:08x}", crc32c::crc32c(state.notes.places.join(" ").as_bytes()));
+        if !self.takes_over(&code) {
+            return Err(format!(
+                "this broker has another host or directory than those that have used the store, so its cluster may be a clone; start \
+                 one of those, or, if no other cluster uses this store, set the broker config {TAKEOVER}={code}"
+            ));
+        }
+        self.record_locations(state).await
+    }
+
+    pub(super) async fn vouch_for_others(&self, state: &mut State) -> Result<(), String> {
+        if self.is_at_known_location(state) { self.record_locations(state).await } else { Ok(()) }
+    }
+
+    pub(super) async fn record_locations(&self, state: &mut State) -> Result<(), String> {
+        let places = places(&self.replicas.host().image());
+        if places == state.notes.places { Ok(()) } else { self.note(state, OwnerRecord::places(&places)).await }
+    }
+}

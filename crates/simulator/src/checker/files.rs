@@ -1,0 +1,93 @@
+//! Invariants on how a node changes the files of its replicas.
+//!
+//! Replication usually hides such bugs unless a rare second fault occurs. These checks need none.
+
+use std::path::Path;
+
+use anyhow::Result;
+use ottla_log::storage::checkpoint::{RECOVERY_POINT_CHECKPOINT, read_offsets_or_none};
+use ottla_wire::common::topic_partition::TopicPartition;
+
+use super::{Key, Node, InvariantChecker, segments};
+use crate::violation::require;
+
+/// Returns the partition of a directory that a node serves from, or has marked for deletion.
+fn partition_of(directory: &Path) -> Option<TopicPartition> {
+    let name = directory.file_name()?.to_str()?;
+    let (topic, index) = if name.ends_with("-delete") { name.split_once('.')?.0 } else { name }.rsplit_once('-')?;
+    Some(TopicPartition::new(topic, index.parse().ok()?))
+}
+
+/// Checks after an append that all data below the recovery point, which recovery skips, is synced.
+pub(crate) fn appended(node: &Node, segment: &Path) -> Result<()> {
+    let Some((log_dir, partition)) = segment.parent().and_then(|directory| directory.parent().zip(partition_of(directory))) else {
+        return Ok(());
+    };
+    // The checkpoint refers to the current log, not to a future replica.
+    let served = log_dir.join(partition.to_string());
+    if !segment.starts_with(&served) && served.exists() {
+        return Ok(());
+    }
+    if let Some(&point) = read_offsets_or_none(&log_dir.join(RECOVERY_POINT_CHECKPOINT))?.get(&partition)
+        && let Some(last) = segments::last_offset(segment)
+    {
+        require!(last >= point, "recovery_points_are_true", "node {} writes {partition} at {last}, below {point}", node.id);
+    }
+    Ok(())
+}
+
+impl InvariantChecker {
+    /// Returns the key of a partition of which this node is a replica.
+    fn assigned(&self, node: &Node, partition: &TopicPartition) -> Option<Key> {
+        let topic = self.metadata.image().topics.topic(&partition.topic)?;
+        topic.partition(partition.partition).filter(|it| it.replicas.contains(&node.id)).map(|_| (topic.id, partition.partition))
+    }
+
+    /// Notes the last committed record that a starting node has of each partition.
+    pub(crate) fn starts(&mut self, node: &Node) {
+        self.at_start.retain(|(id, _), _| *id != node.id);
+        if self.amnesia.contains_key(&node.id) {
+            return;
+        }
+        for (&key, ledger) in self.ledgers.iter().filter(|(key, _)| self.metadata.image().topics.topic_by_id(key.0).is_some()) {
+            if self.is_harmed(node.id, &ledger.topic, key.1) {
+                continue;
+            }
+            let is_committed = |(offset, record): &(i64, _)| ledger.records.get(offset) == Some(record);
+            if let Some((offset, _)) = self.replica(node, key, 0).into_iter().rfind(is_committed) {
+                self.at_start.insert((node.id, key), offset);
+            }
+        }
+    }
+
+    /// Checks a segment that a node has truncated or removed during startup.
+    pub(crate) fn recovered(&mut self, node: &Node, segment: &Path) {
+        let directory = segment.parent().filter(|directory| !directory.to_string_lossy().ends_with("-delete"));
+        let Some(key) = directory.and_then(partition_of).and_then(|partition| self.assigned(node, &partition)) else { return };
+        let Some(&offset) = self.at_start.get(&(node.id, key)) else { return };
+        let replica = self.replica(node, key, offset);
+        if let Some(ledger) = self.ledgers.get_mut(&key)
+            && let Some((_, _, detail)) = ledger.contradiction(&replica, offset, offset + 1)
+            // A startup that completes a rebuild relies on remote storage for the records.
+            && !(replica.is_empty() && ledger.not_stored(offset..offset + 1).is_none())
+        {
+            ledger.suspicion("a_start_keeps_committed_records", format!("node {} {detail}", node.id));
+        }
+    }
+
+    /// Checks a directory that a node marks for deletion. `failed` are its offline log dirs.
+    pub(crate) fn discarded(&self, node: &Node, directory: &Path, failed: &[std::path::PathBuf]) -> Result<()> {
+        let Some((partition, key)) = partition_of(directory).and_then(|it| self.assigned(node, &it).map(|key| (it, key))) else {
+            return Ok(());
+        };
+        let others = segments::directories(&node.log_dirs, &partition.topic, key.0, key.1);
+        let is_last = !others.is_empty() && others.iter().all(|other| failed.iter().any(|log_dir| other.starts_with(log_dir)));
+        require!(
+            !is_last || !segments::is_of_topic(directory, key.0),
+            "a_copy_outlives_its_failed_disk",
+            "node {} deletes its only readable copy of {partition}",
+            node.id
+        );
+        Ok(())
+    }
+}

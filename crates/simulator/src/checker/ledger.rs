@@ -1,0 +1,224 @@
+//! The reference log of a partition: every record that a leader has reported as committed.
+//!
+//! If a replica contradicts the ledger, a suspected violation is recorded and the ledger follows
+//! the replica. It is evaluated once the cluster has converged, because an election that permits
+//! the loss may not be known yet.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use super::objects::Objects;
+use super::retention::Retention;
+use super::segments::{Kind, Record, Records};
+use crate::violation::Violation;
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) records: Records,
+    /// The committed records that a leader has replaced.
+    pub(super) lost: Vec<(i64, Record)>,
+    /// The operator has allowed that records below this offset are deleted.
+    pub(super) deletable_below: i64,
+    /// The highest log start offset that a node has reported.
+    pub(super) deleted_below: i64,
+    /// The most recently reported log start offset.
+    pub(super) log_start_offset: i64,
+    /// The operator has allowed that records below this offset are compacted.
+    pub(super) compactable_below: i64,
+    /// Records that compaction was allowed to remove in favour of records that are lost now.
+    pub(super) superseded: BTreeSet<i64>,
+    /// The first suspected violation since the cluster last converged.
+    pub(super) suspicion: Option<Violation>,
+    /// Whether an election since the last convergence could lose records in Apache Kafka too.
+    pub(super) may_lose: bool,
+    /// Whether an election that may lose records has ever occurred.
+    pub(super) may_have_lost: bool,
+    /// The topic has been tiered at some time.
+    pub(super) was_tiered: bool,
+    /// Whether tiering was disabled since the last convergence, which discards remote segments.
+    pub(super) drops_remote: bool,
+    pub(super) objects: Objects,
+    /// A replica relies on the store for the records below this offset.
+    pub(super) offloaded_below: i64,
+    pub(super) retention: Retention,
+}
+
+impl Ledger {
+    pub(super) fn end(&self) -> i64 {
+        self.records.last_key_value().map_or(0, |(offset, _)| offset + 1)
+    }
+
+    pub(super) fn is_tiered(&self) -> bool {
+        self.was_tiered && !self.drops_remote
+    }
+
+    pub(super) fn suspicion(&mut self, invariant: &'static str, detail: String) {
+        self.suspicion.get_or_insert(Violation { invariant, detail: format!("{}-{}: {detail}", self.topic, self.partition) });
+    }
+
+    /// Returns whether a replica may lack this record.
+    pub(super) fn may_be_missing(&self, offset: i64, replica: &Records) -> bool {
+        offset < self.deletable_below || self.superseded.contains(&offset) || self.is_compactable(offset, replica)
+    }
+
+    fn is_compactable(&self, offset: i64, replica: &Records) -> bool {
+        let record = &self.records[&offset];
+        let is_replaced = || self.records.range(offset + 1..).chain(replica.range(offset + 1..)).any(|(_, later)| later.key == record.key);
+        let is_compacted = || match record.kind {
+            Kind::Plain => record.value.is_none() || is_replaced(),
+            Kind::Transactional(producer_id) => {
+                commits(self.records.range(offset..).chain(replica.range(offset..)), producer_id) == Some(false) || is_replaced()
+            }
+            Kind::Marker { .. } => true,
+        };
+        offset < self.compactable_below && is_compacted()
+    }
+
+    /// Returns the first offset in a range at which a replica contradicts the ledger, and how.
+    pub(super) fn contradiction(&self, replica: &Records, from: i64, to: i64) -> Option<(i64, &'static str, String)> {
+        // As in Kafka, a follower cannot learn where it diverges below the leader's log start offset.
+        let from = from.max(self.deleted_below.min(self.deletable_below));
+        self.records.range(from..to.max(from)).find_map(|(&offset, record)| match replica.get(&offset) {
+            Some(own) if own != record => Some((offset, "no_offset_is_given_twice", format!("has {own:?} at {offset}, not {record:?}"))),
+            None if !self.may_be_missing(offset, replica) => {
+                Some((offset, "committed_records_survive", format!("lacks {record:?} at {offset}")))
+            }
+            _ => None,
+        })
+    }
+
+    /// Records a range of a leader's log as committed. Returns the first record that this loses.
+    pub(super) fn adopt(&mut self, node: i32, replica: &Records, mut from: i64, to: i64) -> Option<(i64, Record)> {
+        let mut first_lost = None;
+        if let Some((offset, invariant, detail)) = self.contradiction(replica, from, to) {
+            self.suspicion(invariant, format!("the leader {node} {detail}"));
+            first_lost = Some((offset, self.records[&offset].clone()));
+            self.lose_from(offset);
+        }
+        from = from.max(self.end());
+        self.records.extend(replica.range(from..to.max(from)).map(|(&offset, record)| (offset, record.clone())));
+        first_lost
+    }
+
+    /// Resyncs with the converged leader after an election that may lose records. Lost records that
+    /// were deletable or compactable went unnoticed, and new records at their offsets must not
+    /// inherit that status.
+    pub(super) fn follow_after_loss(&mut self, leader: &Records) {
+        let (known_end, end) = (self.end(), leader.last_key_value().map_or(0, |(last, _)| last + 1));
+        let mut served = leader.range(self.log_start_offset..);
+        let first_other = served.find(|&(offset, own)| self.records.get(offset).is_some_and(|record| record != own));
+        let from = first_other.map_or(end, |(&offset, _)| offset);
+        if from >= known_end {
+            return;
+        }
+        self.lose_from(from);
+        self.records.extend(leader.range(from..known_end).map(|(&offset, record)| (offset, record.clone())));
+        let kept_from = from.max(self.log_start_offset);
+        self.deleted_below = self.deleted_below.min(kept_from);
+        if self.deletable_below != i64::MAX {
+            self.deletable_below = self.deletable_below.min(kept_from);
+        }
+    }
+
+    /// Marks the records from `offset` on as lost.
+    fn lose_from(&mut self, offset: i64) {
+        let compactable = self.records.range(..offset).map(|(&kept, _)| kept).filter(|&kept| self.is_compactable(kept, &Records::new()));
+        self.superseded = compactable.chain(self.superseded.range(..offset).copied()).collect();
+        self.lost.extend(self.records.split_off(&offset));
+    }
+
+    /// Returns the records that a `read_committed` consumer sees.
+    pub(super) fn visible(&self) -> BTreeMap<i64, &Record> {
+        let mut visible = BTreeMap::new();
+        let mut open: HashMap<i64, Vec<(i64, &Record)>> = HashMap::new();
+        for (&offset, record) in &self.records {
+            match record.kind {
+                Kind::Plain => visible.extend([(offset, record)]),
+                Kind::Transactional(producer_id) => open.entry(producer_id).or_default().push((offset, record)),
+                Kind::Marker { producer_id, commits } => visible.extend(open.remove(&producer_id).filter(|_| commits).unwrap_or_default()),
+            }
+        }
+        visible
+    }
+
+    /// Returns the offset of a visible record whose value occurs at an earlier offset too.
+    pub(super) fn duplicate(&self) -> Option<i64> {
+        let mut seen = HashSet::new();
+        // A replica that begins after deleted records does not know their producers, as in Kafka.
+        self.visible().range(self.deletable_below..).find(|(_, record)| !seen.insert(&record.value)).map(|(&offset, _)| offset)
+    }
+}
+
+/// Returns how the first transaction of a producer in these records ends.
+pub(super) fn commits<'a>(mut records: impl Iterator<Item = (&'a i64, &'a Record)>, of: i64) -> Option<bool> {
+    records.find_map(|(_, record)| match record.kind {
+        Kind::Marker { producer_id, commits } if producer_id == of => Some(commits),
+        _ => None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn log(records: &[(i64, &'static str, &'static str)]) -> Records {
+        let record =
+            |key: &'static str, value: &'static str| Record { kind: Kind::Plain, key: Some(key.into()), value: Some(value.into()) };
+        records.iter().map(|&(offset, key, value)| (offset, record(key, value))).collect()
+    }
+
+    /// Returns the invariant that a second leader with these records breaks.
+    fn verdict(ledger: Ledger, second: &[(i64, &'static str, &'static str)]) -> Option<&'static str> {
+        let mut ledger = ledger;
+        ledger.adopt(1, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]), 0, 3);
+        ledger.adopt(2, &log(second), 0, 3);
+        ledger.suspicion.map(|suspicion| suspicion.invariant)
+    }
+
+    #[test]
+    fn a_hole_and_another_record_at_an_offset_are_noticed() {
+        assert_eq!(verdict(Ledger::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "3"), (3, "c", "4")]), None);
+        assert_eq!(verdict(Ledger::default(), &[(0, "a", "1"), (2, "a", "3")]), Some("committed_records_survive"));
+        assert_eq!(verdict(Ledger::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "4")]), Some("no_offset_is_given_twice"));
+    }
+
+    #[test]
+    fn only_compactable_or_deletable_records_may_be_missing() {
+        let compacted = || Ledger { compactable_below: i64::MAX, ..Default::default() };
+        assert_eq!(verdict(compacted(), &[(1, "b", "2"), (2, "a", "3")]), None);
+        assert_eq!(verdict(compacted(), &[(2, "a", "3")]), Some("committed_records_survive"));
+        let deleted = || Ledger { deletable_below: 1, ..Default::default() };
+        assert_eq!(verdict(deleted(), &[(1, "b", "2"), (2, "a", "3")]), None);
+        assert_eq!(verdict(deleted(), &[(2, "a", "3")]), Some("committed_records_survive"));
+    }
+
+    #[test]
+    fn after_data_loss_only_superseded_records_may_be_missing() {
+        let mut ledger = Ledger { compactable_below: i64::MAX, ..Default::default() };
+        ledger.adopt(1, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]), 0, 3);
+        ledger.adopt(2, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "c", "4")]), 0, 3);
+        assert_eq!([0, 1, 2].map(|offset| ledger.may_be_missing(offset, &Records::new())), [true, false, false]);
+    }
+
+    #[test]
+    fn records_at_the_offsets_of_deleted_ones_must_survive() {
+        let mut ledger = Ledger { deletable_below: 2, deleted_below: 2, ..Default::default() };
+        let (old, new) = (log(&[(0, "a", "1"), (1, "b", "2")]), log(&[(0, "c", "3"), (1, "d", "4")]));
+        ledger.adopt(1, &old, 0, 2);
+        ledger.follow_after_loss(&new);
+        let verdicts = [&new, &old, &Records::new()].map(|replica| ledger.contradiction(replica, 0, 2).map(|(_, invariant, _)| invariant));
+        assert_eq!(verdicts, [None, Some("no_offset_is_given_twice"), Some("committed_records_survive")]);
+    }
+
+    #[test]
+    fn a_value_counts_twice_only_if_both_transactions_commit() {
+        let duplicate = |first_commits| {
+            let record = |kind| Record { kind, key: None, value: Some("1".into()) };
+            let marker = |commits| record(Kind::Marker { producer_id: 7, commits });
+            let records = [record(Kind::Transactional(7)), marker(first_commits), record(Kind::Transactional(7)), marker(true)];
+            Ledger { records: (0..).zip(records).collect(), ..Default::default() }.duplicate()
+        };
+        assert_eq!((duplicate(false), duplicate(true)), (None, Some(2)));
+    }
+}

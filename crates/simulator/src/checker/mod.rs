@@ -1,0 +1,609 @@
+//! The invariant checker, which observes a simulation run from outside.
+//!
+//! It sees the nodes' traffic, their disks and the clients' reports. When a node reports an offset
+//! as committed, the checker reads the records from its disk. From then on every leader and in-sync
+//! replica must have them.
+
+pub(crate) mod balancer;
+pub(crate) mod files;
+mod ledger;
+mod metadata;
+mod objects;
+mod reports;
+mod retention;
+pub(crate) mod segments;
+mod sessions;
+mod shares;
+mod tap;
+mod tiers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use anyhow::Result;
+use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage};
+use ottla_log::raft::quorum_state::QuorumState;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::VoterSet;
+use ottla_wire::common::uuid::Uuid;
+
+use self::ledger::Ledger;
+use self::metadata::Metadata;
+use self::reports::Reports;
+use self::retention::Limits;
+use self::segments::{Kind, Record, Records};
+use self::sessions::Omission;
+use self::tap::{Claim, Tap};
+use crate::damage::Damage;
+use crate::kernel::ProcessId;
+use crate::kernel::network::SocketId;
+use crate::load::{INPUT, OUTPUT, Report, Role, TIERING_TOPICS};
+use crate::violation::require;
+
+/// A topic ID and a partition index.
+pub(crate) type Key = (Uuid, i32);
+
+/// A process of a node, and where its files are.
+pub(crate) struct Node {
+    pub(crate) id: i32,
+    pub(crate) process: ProcessId,
+    pub(crate) log_dirs: Vec<PathBuf>,
+    pub(crate) metadata_log: PathBuf,
+    pub(crate) damage: Vec<Rc<Damage>>,
+}
+
+/// How a broker may have lost records since the cluster last converged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum DataLoss {
+    /// It has lost what was not synced.
+    PowerCut,
+    /// It has lost a disk's content, and the controller learns that.
+    Noticed,
+}
+
+pub(crate) struct InvariantChecker {
+    tap: Tap,
+    metadata: Metadata,
+    ledgers: BTreeMap<Key, Ledger>,
+    reports: Reports,
+    /// The highest offset that each process has reported as committed, for metadata and partitions.
+    metadata_claims: BTreeMap<ProcessId, i64>,
+    /// The processes that have fetched metadata.
+    metadata_fetchers: BTreeSet<ProcessId>,
+    claims: BTreeMap<(Key, ProcessId), i64>,
+    /// The last high watermark on each connection, where responses keep their order. The metadata log
+    /// has no key.
+    last_watermarks: BTreeMap<(SocketId, Option<Key>), i64>,
+    /// Lost records that a running process had reported as committed, and must therefore preserve.
+    to_keep: Vec<(ProcessId, Key, i64, Record)>,
+    /// The offset of the last committed record that each broker had at its start.
+    at_start: BTreeMap<(i32, Key), i64>,
+    /// Replicas that have joined the ISR and were not checked yet.
+    joined: Vec<(Key, i32)>,
+    /// The brokers sync every append.
+    syncs_all: bool,
+    pub(crate) amnesia: BTreeMap<i32, DataLoss>,
+    /// The brokers that had a disk removed from `log.dirs` since the cluster last converged.
+    unlisted: BTreeSet<i32>,
+    /// The process that fetches as a broker in an epoch.
+    fetchers: BTreeMap<(i32, i64), ProcessId>,
+    /// Broker, topic and partition of each replica deleted or corrupted since the last convergence.
+    harmed_replicas: Vec<(i32, String, i32)>,
+    /// Whether an unclean election was requested since the cluster last converged.
+    pub(crate) elects_uncleanly: bool,
+    /// The brokers that stopped cleanly and have not registered since.
+    pub(crate) stopped_cleanly: BTreeSet<i32>,
+    /// Whether the object store or a connection to it had a fault since the cluster last converged.
+    pub(crate) store_was_disturbed: bool,
+    /// The objects in the bucket that belong to no partition.
+    unknown_objects: BTreeSet<String>,
+    /// Coverage counters: how often the run has hit each rare scenario.
+    pub(crate) reached: BTreeMap<&'static str, u64>,
+}
+
+fn changed_partitions<'a>(
+    before: &'a MetadataImage,
+    after: &'a MetadataImage,
+) -> impl Iterator<Item = (&'a Arc<TopicImage>, i32, &'a PartitionRegistration, &'a PartitionRegistration)> {
+    after.topics.iter().flat_map(move |topic| {
+        let old_topic = before.topics.topic_by_id(topic.id).filter(|old| !Arc::ptr_eq(old, topic));
+        let pairs = old_topic
+            .into_iter()
+            .flat_map(|old| &old.partitions)
+            .filter_map(move |(&index, old)| Some((topic, index, &**old, &**topic.partition(index)?)));
+        pairs.filter(|(_, _, old, new)| old != new)
+    })
+}
+
+/// Returns whether a stopping broker has given up some of its partitions, and still leads others that
+/// have a second replica in sync.
+fn is_step_of_handover(before: &MetadataImage, after: &MetadataImage) -> bool {
+    let is_stopping = |id: &i32| after.cluster.broker(*id).is_some_and(|broker| broker.in_controlled_shutdown && !broker.fenced);
+    let mut former_leaders = changed_partitions(before, after).filter(|(_, _, old, new)| old.leader != new.leader).map(|it| it.2.leader);
+    let all = || after.topics.iter().flat_map(|topic| topic.partitions.values());
+    former_leaders.find(is_stopping).is_some_and(|id| all().any(|partition| partition.leader == id && partition.isr.len() > 1))
+}
+
+impl InvariantChecker {
+    pub(crate) fn new(syncs_all: bool) -> InvariantChecker {
+        InvariantChecker {
+            tap: Tap::default(),
+            metadata: Metadata::new(),
+            ledgers: BTreeMap::new(),
+            reports: Reports::default(),
+            metadata_claims: BTreeMap::new(),
+            metadata_fetchers: BTreeSet::new(),
+            claims: BTreeMap::new(),
+            last_watermarks: BTreeMap::new(),
+            to_keep: Vec::new(),
+            at_start: BTreeMap::new(),
+            joined: Vec::new(),
+            syncs_all,
+            amnesia: BTreeMap::new(),
+            unlisted: BTreeSet::new(),
+            fetchers: BTreeMap::new(),
+            harmed_replicas: Vec::new(),
+            elects_uncleanly: false,
+            stopped_cleanly: BTreeSet::new(),
+            store_was_disturbed: false,
+            unknown_objects: BTreeSet::new(),
+            reached: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the newest committed metadata.
+    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+        Arc::clone(self.metadata.image())
+    }
+
+    pub(crate) fn follows_the_quorum(&self, node: &Node) -> bool {
+        self.metadata.is_followed_by(node)
+    }
+
+    pub(crate) fn active_controller(&self) -> Option<i32> {
+        self.metadata.leader()
+    }
+
+    pub(crate) fn voters(&self) -> Option<&VoterSet> {
+        self.metadata.voters.as_ref()
+    }
+
+    pub(crate) fn committed_records(&self) -> usize {
+        self.ledgers.values().map(|ledger| ledger.records.len()).sum()
+    }
+
+    /// Returns the names of the partitions in which an election was allowed to lose records.
+    pub(crate) fn permitted_losses(&self) -> Vec<String> {
+        self.ledgers.values().filter(|ledger| ledger.may_have_lost).map(|ledger| format!("{}-{}", ledger.topic, ledger.partition)).collect()
+    }
+
+    pub(crate) fn reach(&mut self, place: &'static str) {
+        *self.reached.entry(place).or_default() += 1;
+    }
+
+    pub(crate) fn is_committed(&self, key: Key, offset: i64) -> bool {
+        self.ledgers.get(&key).is_some_and(|ledger| offset < ledger.end())
+    }
+
+    /// Returns whether a node has the committed records at these offsets, and must keep them.
+    pub(crate) fn has(&self, node: &Node, key: Key, offsets: &RangeInclusive<i64>) -> bool {
+        let (ledger, (first, last)) = (&self.ledgers[&key], offsets.clone().into_inner());
+        let replica = self.replica(node, key, first);
+        let is_whole = ledger.contradiction(&replica, first, last + 1).is_none() && replica.range(last..).next().is_some();
+        is_whole && !ledger.may_lose && first >= ledger.deletable_below.min(ledger.end())
+    }
+
+    /// Returns the topics that were compacted at some time.
+    pub(crate) fn ever_compacted(&self) -> impl Iterator<Item = &str> {
+        self.ledgers.values().filter(|ledger| ledger.compactable_below > 0).map(|ledger| &*ledger.topic)
+    }
+
+    pub(crate) fn note_data_loss(&mut self, broker: i32, amnesia: DataLoss) {
+        let worst = self.amnesia.entry(broker).or_insert(amnesia);
+        *worst = amnesia.max(*worst);
+        if amnesia != DataLoss::PowerCut {
+            self.stopped_cleanly.remove(&broker);
+        }
+    }
+
+    pub(crate) fn unlists_disk(&mut self, broker: i32) {
+        self.unlisted.insert(broker);
+        self.note_data_loss(broker, DataLoss::Noticed);
+    }
+
+    /// Notes that a broker's replica was deleted or damaged, so that it may have lost records.
+    pub(crate) fn harms_replica(&mut self, broker: i32, topic: &str, partition: i32) {
+        self.at_start.retain(|(id, key), _| (*id, &*self.ledgers[key].topic, key.1) != (broker, topic, partition));
+        self.harmed_replicas.push((broker, topic.to_owned(), partition));
+    }
+
+    fn is_harmed(&self, broker: i32, topic: &str, partition: i32) -> bool {
+        self.harmed_replicas.iter().any(|(id, name, index)| (*id, &**name, *index) == (broker, topic, partition))
+    }
+
+    /// Returns the offset after most or all of a partition's records.
+    pub(crate) fn offset_after(&self, key: Key, of_all: bool) -> Option<i64> {
+        let ledger = self.ledgers.get(&key)?;
+        let most = *ledger.records.keys().nth(ledger.records.len() * 3 / 4)?;
+        Some(if of_all { ledger.end() } else { most })
+    }
+
+    pub(crate) fn allow_deletion(&mut self, key: Key, below: i64) {
+        self.ledgers.entry(key).and_modify(|ledger| ledger.deletable_below = ledger.deletable_below.max(below));
+    }
+
+    /// Inspects sent bytes, and returns whether they request a snapshot. `node` is the sender, if
+    /// it is a cluster node.
+    pub(crate) fn sent(&mut self, node: Option<&Node>, connection: SocketId, is_server: bool, bytes: &[u8]) -> Result<bool> {
+        let mut wants_snapshot = false;
+        for claim in self.tap.sent(connection, is_server, bytes)? {
+            let Some(node) = node else { continue };
+            match claim {
+                Claim::WantsSnapshot => wants_snapshot = true,
+                Claim::Hurries => self.reach("hurried fetch sessions"),
+                Claim::Omitted(key, omission) => self.omitted(node, key, omission)?,
+                Claim::Served { key, batches, aborted, is_shared } => {
+                    let counts_as = if is_shared { "remote reads of a share group" } else { "remote reads" };
+                    self.served(node, key, &batches, aborted.as_deref(), counts_as);
+                }
+                Claim::Acquired { key, offsets, delivery_count } => {
+                    let partition = self.metadata.image().topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));
+                    self.reports.shares.acquired(key.1, offsets, delivery_count, partition.is_some_and(|it| it.leader == node.id));
+                    self.reach("acquisitions of a share group");
+                }
+                Claim::IsReplica { id, epoch } => {
+                    // From now on a leader may make it truncate records that were retried at the
+                    // same offsets.
+                    self.at_start.retain(|(of, _), _| *of != id);
+                    let first = *self.fetchers.entry((id, epoch)).or_insert(node.process);
+                    require!(first == node.process, "one_process_an_epoch", "two processes fetch as broker {id} in epoch {epoch}");
+                }
+                Claim::MetadataHighWatermark(offset) => {
+                    let before = self.last_watermarks.insert((connection, None), offset).unwrap_or(0);
+                    require!(offset >= before, "high_watermark_never_falls", "the metadata log of node {}: {before} to {offset}", node.id);
+                    let known = self.metadata_claims.get(&node.process).copied().unwrap_or(0);
+                    if offset > known {
+                        self.metadata_claims.insert(node.process, offset);
+                        self.replay(node, known, offset)?;
+                    }
+                }
+                // Only the first fetch is checked, because the log can change while a later one is sent.
+                Claim::MetadataEnd { offset, epoch } => {
+                    if self.metadata_fetchers.insert(node.process) {
+                        metadata::check_end(node, offset, epoch)?;
+                    }
+                }
+                Claim::HighWatermark { topic_id, partition, offset, log_start_offset } => {
+                    let key = (topic_id, partition);
+                    self.ledgers.entry(key).and_modify(|ledger| {
+                        ledger.check_log_start(node.id, log_start_offset);
+                        ledger.deleted_below = ledger.deleted_below.max(log_start_offset);
+                        ledger.log_start_offset = log_start_offset;
+                    });
+                    if let Some(before) = self.last_watermarks.insert((connection, Some(key)), offset).filter(|&before| before > offset)
+                        && let Some(ledger) = self.ledgers.get_mut(&key)
+                    {
+                        ledger.suspicion("high_watermark_never_falls", format!("node {}: {before} to {offset}", node.id));
+                    }
+                    self.committed(node, key, offset);
+                }
+                Claim::Acknowledged { topic, topic_id, partition, base_offset, batch } => {
+                    let is_held = |key: &Key, ledger: &Ledger| {
+                        ledger.topic == topic && !segments::directories(&node.log_dirs, &topic, key.0, partition).is_empty()
+                    };
+                    let named =
+                        self.ledgers.iter().filter(|(key, ledger)| key.1 == partition && (key.0 == topic_id || is_held(key, ledger)));
+                    if let [key] = named.map(|(key, _)| *key).collect::<Vec<_>>()[..] {
+                        self.acknowledged(node, key, base_offset, &batch);
+                    }
+                }
+            }
+        }
+        Ok(wants_snapshot)
+    }
+
+    fn omitted(&mut self, node: &Node, key: Key, omission: Omission) -> Result<()> {
+        let is_remote =
+            matches!(omission, Omission::Starved { offset, .. } | Omission::OutOfRange(offset) if self.is_remote(node, key, offset));
+        let Some(ledger) = self.ledgers.get_mut(&key) else { return Ok(()) };
+        match omission {
+            Omission::Skipped(offsets) => {
+                if let Some((offset, ..)) = ledger.contradiction(&Records::new(), offsets.start, offsets.end) {
+                    ledger
+                        .suspicion("fetches_skip_nothing", format!("node {} answers a fetch without {offset}, up to {}", node.id, offsets.end));
+                }
+            }
+            Omission::OutOfRange(offset) => {
+                if is_remote && ledger.contradiction(&Records::new(), offset, offset + 1).is_some() {
+                    ledger.suspicion("remote_reads_are_true", format!("node {} calls {offset} out of range", node.id));
+                }
+            }
+            // The other partitions must go on while the store does not answer.
+            Omission::Starved { .. } if is_remote && self.store_was_disturbed => {}
+            Omission::Starved { times, .. } => {
+                require!(false, "no_partition_starves", "node {} passes {}-{} over {times} times in a row", node.id, ledger.topic, key.1);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a file that a node has renamed to its final name.
+    pub(crate) fn renamed(&mut self, node: &Node, path: &Path) -> Result<()> {
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        if name == "quorum-state" {
+            self.metadata.quorum_state_stored(node.id, QuorumState::parse(&std::fs::read_to_string(path)?)?)?;
+        } else if let Some(id) = SnapshotId::from_file_name(name).filter(|id| id.end_offset > 0 && name.ends_with(".checkpoint")) {
+            // The log before a snapshot may be deleted before any follower hears that it is committed.
+            if id.end_offset > self.metadata.end_offset() {
+                self.replay(node, self.metadata.end_offset(), id.end_offset)?;
+            }
+            self.metadata.snapshot_stored(node.id, id, std::fs::read(path)?)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn reported(&mut self, role: Role, report: Report) -> Result<()> {
+        self.reports.add(role, report)
+    }
+
+    fn replay(&mut self, node: &Node, from: i64, high_watermark: i64) -> Result<()> {
+        for (before, after) in self.metadata.committed(node, from, high_watermark)? {
+            self.follow_configs(&after, false);
+            let is_new = |id: &i32| after.cluster.broker(*id).map(|it| it.epoch) != before.cluster.broker(*id).map(|it| it.epoch);
+            // No stop counts as clean while the metadata places replicas on a disk that has left `log.dirs`.
+            let has_all_disks = |id: &i32| !self.unlisted.contains(id);
+            let returned: Vec<i32> = self.stopped_cleanly.extract_if(.., is_new).filter(has_all_disks).collect();
+            if is_step_of_handover(&before, &after) {
+                self.reach("hand-overs in steps");
+            }
+            for (topic, index, old, new) in changed_partitions(&before, &after) {
+                let is_dropped = |id: &&i32| old.elr.contains(id) && !new.elr.contains(id) && !new.isr.contains(id);
+                let dropped = returned.iter().find(is_dropped);
+                require!(dropped.is_none(), "a_clean_stop_counts", "{}-{index}: {dropped:?} has left the ELR", topic.name);
+                if balancer::has_begun(&before, (&topic.name, index), old, new) {
+                    self.reach("moves of the balancer");
+                    balancer::check_move(&format!("{}-{index}", topic.name), old, new)?;
+                }
+                if old.replicas.iter().any(|id| !new.replicas.contains(id)) {
+                    self.to_keep.retain(|(_, key, ..)| *key != (topic.id, index));
+                    self.at_start.retain(|(_, key), _| *key != (topic.id, index));
+                    self.last_watermarks.retain(|(_, key), _| *key != Some((topic.id, index)));
+                }
+                self.joined.extend(new.isr.iter().filter(|id| !old.isr.contains(id)).map(|&id| ((topic.id, index), id)));
+                if self.may_lose(&after, &topic.name, index, old, new)
+                    && let Some(ledger) = self.ledgers.get_mut(&(topic.id, index))
+                {
+                    (ledger.may_lose, ledger.may_have_lost) = (true, true);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether Apache Kafka may lose committed records by this change of a partition too.
+    fn may_lose(&self, image: &MetadataImage, topic: &str, index: i32, old: &PartitionRegistration, new: &PartitionRegistration) -> bool {
+        if !new.has_leader() || new.leader_epoch == old.leader_epoch {
+            return false;
+        }
+        let is_unclean = !old.isr.contains(&new.leader) && !old.elr.contains(&new.leader);
+        let is_last_resort = is_unclean || old.isr == [new.leader] && !image.features.elr_enabled();
+        let is_synced = self.syncs_all || image.configs.value(&ConfigResource::topic(topic), "flush.messages") == Some("1");
+        let has_lost_data = self.is_harmed(new.leader, topic, index)
+            || self.amnesia.get(&new.leader).is_some_and(|&amnesia| amnesia == DataLoss::Noticed || !is_synced);
+        (is_unclean && self.elects_uncleanly) || (is_last_resort && has_lost_data)
+    }
+
+    /// Creates ledgers for new partitions, and records what their configs allow to be removed. A
+    /// reverted config applies until the cluster converges, because a broker may lag.
+    fn follow_configs(&mut self, image: &MetadataImage, is_calm: bool) {
+        for topic in image.topics.iter() {
+            let config = |name| image.configs.value(&ConfigResource::topic(&*topic.name), name);
+            let limit = |name| config(name).and_then(|value| value.parse::<i64>().ok()).filter(|limit| *limit >= 0);
+            let limits = Limits { ms: limit("retention.ms"), bytes: limit("retention.bytes") };
+            // The coordinator of share groups deletes old records itself.
+            let expires = limits != Limits::default() || topic.name == "__share_group_state";
+            let (is_tiered, is_compacted) = (config("remote.storage.enable") == Some("true"), config("cleanup.policy") == Some("compact"));
+            for &partition in topic.partitions.keys() {
+                let new = || Ledger { topic: topic.name.clone(), partition, ..Default::default() };
+                let ledger = self.ledgers.entry((topic.id, partition)).or_insert_with(new);
+                ledger.was_tiered |= is_tiered;
+                if ledger.was_tiered {
+                    ledger.follow_tier_configs(is_tiered, limits, is_calm);
+                }
+                let (end, expires) = (ledger.end(), expires && !ledger.was_tiered);
+                for (below, is_allowed) in [(&mut ledger.deletable_below, expires), (&mut ledger.compactable_below, is_compacted)] {
+                    if is_allowed {
+                        *below = i64::MAX;
+                    } else if is_calm && *below == i64::MAX {
+                        // Records that were not committed yet may be affected too.
+                        *below = end + 5;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns a node's records of a partition from an offset on. Of two copies, the longer one
+    /// counts, since the other is on a failed disk or about to be deleted. Records below the first
+    /// local segment come from remote storage.
+    fn replica(&self, node: &Node, key: Key, from: i64) -> Records {
+        let directories = segments::directories(&node.log_dirs, &self.ledgers[&key].topic, key.0, key.1);
+        let ledger = &self.ledgers[&key];
+        let mut copies = directories.iter().map(|directory| {
+            let mut records = segments::records(directory, from, &node.damage);
+            if from < ledger.objects.uploaded_below
+                && let Some(&local_start) = segments::base_offsets(directory).first()
+            {
+                records.extend(ledger.remote_records(from..local_start, &segments::epochs(directory, &node.damage)));
+            }
+            records
+        });
+        let rank =
+            |copy: &Records| (ledger.contradiction(copy, from, i64::MAX).map_or(i64::MAX, |it| it.0), copy.keys().next_back().copied());
+        if directories.len() > 1 { copies.max_by_key(rank) } else { copies.next() }.unwrap_or_default()
+    }
+
+    /// Returns whether the partition exists. The records of a deleted one are not checked.
+    fn exists(&self, key: Key) -> bool {
+        self.metadata.image().topics.topic_by_id(key.0).is_some_and(|topic| topic.partition(key.1).is_some())
+    }
+
+    fn committed(&mut self, node: &Node, key: Key, high_watermark: i64) {
+        let known = self.claims.get(&(key, node.process)).copied().unwrap_or(0);
+        let Some(end) = self.ledgers.get(&key).map(Ledger::end).filter(|_| high_watermark > known) else { return };
+        let from = known.min(end);
+        let replica = self.replica(node, key, from);
+        let Some(ledger) = self.ledgers.get_mut(&key) else { return };
+        if let Some((offset, record)) = ledger.adopt(node.id, &replica, from, high_watermark) {
+            let is_removable = offset < ledger.deletable_below.max(ledger.compactable_below);
+            let claims = self.claims.extract_if(.., |(of, _), _| *of == key).filter(|&(_, claimed)| claimed > offset && !is_removable);
+            self.to_keep.extend(claims.map(|((_, process), _)| (process, key, offset, record.clone())));
+        }
+        self.claims.insert((key, node.process), high_watermark.min(ledger.end()));
+    }
+
+    fn acknowledged(&mut self, node: &Node, key: Key, base_offset: i64, batch: &bytes::Bytes) {
+        // Whatever offsets a client wrote into its batch, the records get consecutive ones.
+        let sent: Records = (base_offset..).zip(segments::records_of(batch)).map(|(offset, (_, record))| (offset, record)).collect();
+        let end = base_offset + sent.len() as i64;
+        self.committed(node, key, end);
+        // A coordinator that lost records reuses a producer epoch, so batches look like duplicates.
+        let may_be_dropped = self.ledgers.values().any(|ledger| ledger.topic == "__transaction_state" && ledger.may_have_lost);
+        if may_be_dropped && sent.values().any(|record| matches!(record.kind, Kind::Transactional(_))) {
+            return;
+        }
+        let Some(ledger) = self.ledgers.get_mut(&key) else { return };
+        for (offset, record) in sent {
+            // Retention or compaction can remove a record before the checker has read it.
+            let may_be_gone = offset < ledger.deletable_below.max(ledger.compactable_below);
+            if may_be_gone {
+                ledger.records.entry(offset).or_insert_with(|| record.clone());
+            }
+            if ledger.records.get(&offset) != Some(&record) {
+                ledger.suspicion("acknowledged_records_survive", format!("node {} acknowledges {record:?} at {offset}, but lacks it", node.id));
+                ledger.lost.push((offset, record));
+            }
+        }
+    }
+
+    /// Checks replicas that just joined an ISR. `registered` returns a broker's registered process.
+    pub(crate) fn check_joined(&mut self, registered: impl Fn(&MetadataImage, i32) -> Option<Node>) {
+        for (key, id) in std::mem::take(&mut self.joined) {
+            let image = self.image();
+            let partition = image.topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1));
+            if let Some(node) = registered(&image, id).filter(|_| partition.is_some_and(|it| it.isr.contains(&id))) {
+                self.check_replica(&node, key);
+            }
+        }
+    }
+
+    fn check_replica(&mut self, node: &Node, key: Key) {
+        let replica = self.replica(node, key, 0);
+        if let Some(ledger) = self.ledgers.get_mut(&key)
+            && let Some((_, _, detail)) = ledger.contradiction(&replica, 0, i64::MAX)
+        {
+            ledger.suspicion("isr_has_the_committed_records", format!("node {} {detail}", node.id));
+        }
+    }
+
+    /// Fails if a suspected violation is not explained by any election so far.
+    pub(crate) fn check_suspicions(&self) -> Result<()> {
+        let live = self.ledgers.iter().filter(|(key, ledger)| self.exists(**key) && !ledger.may_lose);
+        live.filter_map(|(_, ledger)| ledger.suspicion.clone()).next().map_or(Ok(()), |suspicion| Err(suspicion.into()))
+    }
+
+    /// Checks everything since the cluster last converged. `nodes` are the nodes in service.
+    pub(crate) fn calm(&mut self, nodes: &[Node]) -> Result<()> {
+        let image = self.image();
+        for node in nodes {
+            self.metadata.committed(node, 0, self.metadata.end_offset())?;
+        }
+        for topic in image.topics.iter() {
+            for (&index, partition) in &topic.partitions {
+                let key = (topic.id, index);
+                for leader in nodes.iter().filter(|node| node.id == partition.leader) {
+                    self.claims.remove(&(key, leader.process));
+                    self.committed(leader, key, self.ledgers[&key].end());
+                    let records = self.replica(leader, key, 0);
+                    self.check_no_tier_gap(leader, key, &records)?;
+                    if let Some(ledger) = self.ledgers.get_mut(&key).filter(|ledger| ledger.may_lose) {
+                        ledger.follow_after_loss(&records);
+                        self.claims.retain(|(of, _), _| *of != key);
+                        self.last_watermarks.retain(|(_, of), _| *of != Some(key));
+                    }
+                }
+                nodes.iter().filter(|node| partition.isr.contains(&node.id)).for_each(|node| self.check_replica(node, key));
+            }
+        }
+        self.check_suspicions()?;
+        for (process, key, offset, record) in std::mem::take(&mut self.to_keep) {
+            let (topic, node) = (&self.ledgers[&key].topic, nodes.iter().find(|node| node.process == process));
+            // A reassignment before the data loss may have deleted the former replica.
+            let replicas = image.topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1)).map(|partition| &partition.replicas);
+            let Some(node) = node.filter(|node| replicas.is_some_and(|replicas| replicas.contains(&node.id))) else { continue };
+            let places = segments::quarantine_dirs(&node.log_dirs).into_iter().chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
+            let is_kept = places.into_iter().any(|place| segments::records(&place, offset, &node.damage).get(&offset) == Some(&record));
+            require!(
+                is_kept || self.ledgers[&key].objects.records(offset..offset + 1).any(|(_, _, stored)| *stored == record),
+                "committed_records_are_set_aside",
+                "{topic}-{}: node {} has destroyed {record:?} at {offset}",
+                key.1,
+                node.id
+            );
+        }
+        self.reports.check_records(&self.ledgers.values().collect::<Vec<_>>())?;
+        self.ledgers.values_mut().for_each(|ledger| (ledger.suspicion, ledger.may_lose) = (None, false));
+        self.follow_configs(&image, true);
+        self.amnesia.clear();
+        self.unlisted.clear();
+        self.harmed_replicas.clear();
+        self.elects_uncleanly = false;
+        self.store_was_disturbed = false;
+        Ok(())
+    }
+
+    /// Resets the tracking of client progress.
+    pub(crate) fn clear_served(&mut self) {
+        self.reports.served.clear();
+        self.reports.has_accepted = false;
+    }
+
+    /// Returns whether a topic has acknowledged a write since client progress was last reset.
+    pub(crate) fn has_acknowledged(&self, topic: &str) -> bool {
+        self.reports.served.iter().any(|(name, _)| name == topic)
+    }
+
+    /// Returns whether the share group accepted a record since the reset, or may have lost state.
+    pub(crate) fn has_shared(&self) -> bool {
+        self.reports.has_accepted || !self.transactions_hold()
+    }
+
+    /// Returns a partition and an offset of the input that the share group has yet to get.
+    pub(crate) fn not_shared(&self) -> Option<(i32, i64)> {
+        self.reports.shares.not_delivered(self.ledgers.values()).filter(|_| self.transactions_hold())
+    }
+
+    /// Returns whether no partition that transactions and groups depend on may have lost records.
+    fn transactions_hold(&self) -> bool {
+        let is_needed = |ledger: &&Ledger| ledger.topic.starts_with("__") || [INPUT, OUTPUT].contains(&&*ledger.topic);
+        self.ledgers.values().filter(is_needed).all(|ledger| !ledger.may_have_lost || TIERING_TOPICS.contains(&&*ledger.topic))
+    }
+
+    /// Returns an input record that the exactly-once copiers have not written to the output yet.
+    pub(crate) fn not_copied(&self) -> Option<String> {
+        reports::not_copied(&self.ledgers.values().collect::<Vec<_>>()).filter(|_| self.transactions_hold())
+    }
+
+    /// Runs the final checks, after the audit consumer has read these topics.
+    pub(crate) fn conclude(&self, audited: &[(String, i32)]) -> Result<()> {
+        if self.transactions_hold() {
+            self.reports.check_groups(&self.ledgers.values().collect::<Vec<_>>())?;
+        }
+        let is_audited = |ledger: &Ledger| audited.iter().any(|(topic, _)| *topic == ledger.topic);
+        let mut ledgers = self.ledgers.iter().filter(|(key, ledger)| self.exists(**key) && is_audited(ledger));
+        ledgers.try_for_each(|(_, ledger)| self.reports.check_audit(ledger, self.transactions_hold()))
+    }
+}

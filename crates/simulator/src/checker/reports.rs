@@ -1,0 +1,151 @@
+//! Checks the results that clients observed against the committed records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+
+use super::ledger::Ledger;
+use super::segments::Record;
+use super::shares::Shares;
+use crate::load::{INPUT, OUTPUT, RecordPosition, Report, Role};
+use crate::violation::require;
+
+#[derive(Default)]
+pub(super) struct Reports {
+    /// The records acknowledged or read since the last convergence, each with its invariant.
+    unchecked: Vec<(RecordPosition, String, &'static str)>,
+    /// The positions read by the consumer group, and by the final audit consumer.
+    read: BTreeSet<RecordPosition>,
+    audited: BTreeSet<RecordPosition>,
+    /// The highest offsets that the readers have committed, and the records that they read again.
+    committed: BTreeMap<(String, i32), i64>,
+    read_again: Vec<RecordPosition>,
+    /// The number of the last record that was acknowledged, by topic, partition and writer.
+    acknowledged: BTreeMap<(String, i32, String), u64>,
+    /// The number of records that each ended transaction must show.
+    transactions: BTreeMap<String, usize>,
+    /// The topics and partitions with an acknowledgement since this was cleared.
+    pub(super) served: BTreeSet<(String, i32)>,
+    pub(super) shares: Shares,
+    /// The share group has accepted a record since this was cleared.
+    pub(super) has_accepted: bool,
+}
+
+fn text(bytes: Option<&bytes::Bytes>) -> String {
+    String::from_utf8_lossy(bytes.map_or(&[], |bytes| bytes)).into_owned()
+}
+
+impl Reports {
+    pub(super) fn add(&mut self, role: Role, report: Report) -> Result<()> {
+        match report {
+            Report::Acknowledged { place, value } => {
+                self.served.insert((place.topic.clone(), place.partition));
+                if let Some((writer, number)) = value.rsplit_once('-').filter(|_| place.topic == INPUT) {
+                    let number = number.parse()?;
+                    let last = self.acknowledged.insert((place.topic.clone(), place.partition, writer.to_owned()), number);
+                    require!(last < Some(number), "callbacks_come_in_order", "{value} at {place:?} came after number {last:?}");
+                }
+                self.unchecked.push((place, value, "acknowledged_records_survive"));
+            }
+            Report::Read { place, value } => {
+                if role == Role::Auditor {
+                    self.audited.insert(place.clone());
+                } else {
+                    if self.committed.get(&(place.topic.clone(), place.partition)).is_some_and(|&committed| place.offset < committed) {
+                        self.read_again.push(place.clone());
+                    }
+                    self.read.insert(place.clone());
+                }
+                self.unchecked.push((place, value, "readers_see_committed_records_only"));
+            }
+            Report::Committed(RecordPosition { topic, partition, offset }) => {
+                self.committed.insert((topic, partition), offset);
+            }
+            Report::Delivered { place, value } => {
+                self.shares.delivered.insert((place.partition, place.offset));
+                self.unchecked.push((place, value, "readers_see_committed_records_only"));
+            }
+            Report::Accepted(place) => {
+                self.shares.accepted.insert((place.partition, place.offset));
+                self.has_accepted = true;
+            }
+            Report::TransactionEnded { name, is_committed, records } => {
+                self.transactions.insert(name, if is_committed { records } else { 0 });
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the records that were reported. `ledgers` include those of deleted topics.
+    pub(super) fn check_records(&mut self, ledgers: &[&Ledger]) -> Result<()> {
+        for (place, value, invariant) in std::mem::take(&mut self.unchecked) {
+            let has_it = |ledger: &&Ledger| {
+                let is_it =
+                    |offset: i64, record: &Record| (offset == place.offset || place.offset < 0) && text(record.value.as_ref()) == value;
+                ledger.records.range(place.offset..).any(|(&offset, record)| is_it(offset, record))
+                    || ledger.lost.iter().any(|(offset, record)| is_it(*offset, record))
+            };
+            if !ledgers.iter().filter(|ledger| (&ledger.topic, ledger.partition) == (&place.topic, place.partition)).any(has_it) {
+                return Err(crate::violation::Violation { invariant, detail: format!("{value} was never committed at {place:?}") }.into());
+            }
+        }
+        for ledger in ledgers.iter().filter(|ledger| !ledger.may_have_lost && !ledger.topic.starts_with("__") && ledger.topic != OUTPUT) {
+            let duplicate = ledger.duplicate();
+            require!(duplicate.is_none(), "no_record_comes_twice", "{}-{} at {duplicate:?}", ledger.topic, ledger.partition);
+        }
+        Ok(())
+    }
+
+    /// Checks the invariants that span partitions: transactions and group offsets.
+    pub(super) fn check_groups(&self, ledgers: &[&Ledger]) -> Result<()> {
+        let again = self.read_again.iter().find(|place| [INPUT, OUTPUT].contains(&&*place.topic));
+        require!(again.is_none(), "committed_offsets_stay", "the readers got {again:?} again");
+        let again = self.shares.acquired_again;
+        require!(again.is_none(), "accepted_records_stay_accepted", "the share group gets {again:?} of {INPUT} again");
+        let mut shown: BTreeMap<String, usize> = BTreeMap::new();
+        for ledger in ledgers.iter().filter(|ledger| [INPUT, OUTPUT].contains(&&*ledger.topic)) {
+            let (topic, partition, visible) = (&ledger.topic, ledger.partition, ledger.visible());
+            let read = offsets(&self.read, ledger);
+            let aborted = read.iter().find(|offset| !visible.contains_key(offset));
+            require!(aborted.is_none(), "readers_see_committed_records_only", "{topic}-{partition} at {aborted:?} is not committed");
+            let skipped = visible.range(..read.last().copied().unwrap_or(0)).find(|(offset, _)| !read.contains(offset));
+            require!(skipped.is_none(), "readers_skip_nothing", "{topic}-{partition}: {skipped:?}");
+            let duplicate = ledger.duplicate();
+            require!(duplicate.is_none(), "exactly_once", "{topic}-{partition} has the record at {duplicate:?} twice");
+            visible.values().for_each(|record| *shown.entry(text(record.key.as_ref())).or_default() += 1);
+        }
+        for (name, &records) in &self.transactions {
+            let shown = shown.get(name).copied().unwrap_or(0);
+            require!(shown == records, "transactions_are_atomic", "{name} shows {shown} records, not {records}");
+        }
+        Ok(())
+    }
+
+    /// Checks that the auditor got all that a partition must have, and nothing else.
+    pub(super) fn check_audit(&self, ledger: &Ledger, transactions_hold: bool) -> Result<()> {
+        let (topic, partition, visible) = (&ledger.topic, ledger.partition, ledger.visible());
+        if topic == OUTPUT && !transactions_hold {
+            return Ok(());
+        }
+        let audited = offsets(&self.audited, ledger);
+        let missing = visible.keys().find(|&&offset| !audited.contains(&offset) && !ledger.may_be_missing(offset, &ledger.records));
+        require!(missing.is_none(), "committed_records_survive", "{topic}-{partition} does not serve {missing:?}");
+        let aborted = audited.iter().find(|offset| !visible.contains_key(offset));
+        require!(aborted.is_none(), "readers_see_committed_records_only", "{topic}-{partition} serves {aborted:?}");
+        Ok(())
+    }
+}
+
+fn offsets(places: &BTreeSet<RecordPosition>, ledger: &Ledger) -> BTreeSet<i64> {
+    let place = |offset| RecordPosition { topic: ledger.topic.clone(), partition: ledger.partition, offset };
+    places.range(place(0)..place(i64::MAX)).map(|place| place.offset).collect()
+}
+
+/// Returns a value of the input that the output lacks.
+pub(super) fn not_copied(ledgers: &[&Ledger]) -> Option<String> {
+    let values = |topic: &str| -> BTreeSet<String> {
+        let of_topic = ledgers.iter().filter(|ledger| ledger.topic == topic);
+        of_topic.flat_map(|ledger| ledger.visible().into_values()).map(|record| text(record.value.as_ref())).collect()
+    };
+    values(INPUT).difference(&values(OUTPUT)).next().cloned()
+}

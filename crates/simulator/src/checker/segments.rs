@@ -1,0 +1,136 @@
+//! Reads a log from its files, independently of the broker's code.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
+use ottla_wire::protocol::batch::{BatchView, Batches};
+
+use crate::damage::Damage;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Plain,
+    /// In a transaction of this producer.
+    Transactional(i64),
+    Marker {
+        producer_id: i64,
+        commits: bool,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Record {
+    pub(super) kind: Kind,
+    pub(super) key: Option<Bytes>,
+    pub(super) value: Option<Bytes>,
+}
+
+pub(super) type Records = BTreeMap<i64, Record>;
+
+/// Returns the valid batches that end at `from` or later, by their base offsets. Each segment
+/// counts up to its first invalid batch. A compacted segment counts from when it is complete.
+/// Injected `damage` is undone first, but replicated copies of it are not.
+pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTreeMap<i64, Bytes> {
+    let segment = |path: PathBuf| {
+        let (base_offset, suffix) = path.file_name()?.to_str()?.split_once('.')?;
+        let is_swap = suffix == "log.swap";
+        (is_swap || suffix == "log").then_some((base_offset.parse::<i64>().ok()?, is_swap, path.clone()))
+    };
+    let mut segments: Vec<_> = list(directory).into_iter().filter_map(segment).collect();
+    segments.shared_sort();
+    let first = segments.iter().rposition(|&(base_offset, is_swap, _)| base_offset <= from && !is_swap).unwrap_or(0);
+    let mut found = BTreeMap::new();
+    for (_, (_, _, path)) in segments.iter().enumerate().filter(|&(index, &(_, is_swap, _))| is_swap || index >= first) {
+        let mut content = std::fs::read(path).unwrap_or_default();
+        damage.iter().for_each(|damage| damage.undo(path, &mut content));
+        let content = Bytes::from(content);
+        let wanted = Batches::new(&content).map_while(Result::ok).filter(|batch| batch.header().last_offset() >= from);
+        for batch in wanted.take_while(|batch| batch.verify_crc().is_ok()) {
+            found.entry(batch.header().base_offset).or_insert_with(|| content.slice_ref(batch.bytes()));
+        }
+    }
+    found
+}
+
+/// Returns the records of a log from an offset on.
+pub(super) fn records(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> Records {
+    batches(directory, from, damage).values().flat_map(records_of).filter(|(offset, _)| *offset >= from).collect()
+}
+
+pub(super) fn records_of(batch: &Bytes) -> Vec<(i64, Record)> {
+    let Ok(view) = BatchView::parse(batch) else { return Vec::new() };
+    let header = view.header();
+    let records = view.records_shared(batch).map_while(Result::ok).map(|record| {
+        let kind = match (header.is_control(), header.is_transactional()) {
+            (true, _) => Kind::Marker { producer_id: header.producer_id, commits: record.key.as_deref() == Some(&[0, 0, 0, 1]) },
+            (false, true) => Kind::Transactional(header.producer_id),
+            (false, false) => Kind::Plain,
+        };
+        (record.offset, Record { kind, key: record.key, value: record.value })
+    });
+    records.collect()
+}
+
+/// Returns a partition's directories: the current log, a future replica, or both.
+pub(super) fn directories(log_dirs: &[PathBuf], topic: &str, topic_id: Uuid, partition: i32) -> Vec<PathBuf> {
+    let name = format!("{topic}-{partition}");
+    let is_of_topic = |path: &PathBuf| is_of_topic(path, topic_id);
+    let current: Vec<PathBuf> = log_dirs.iter().map(|log_dir| log_dir.join(&name)).filter(is_of_topic).collect();
+    if !current.is_empty() {
+        return current;
+    }
+    let is_copy = |path: &PathBuf| {
+        path.file_name().and_then(|it| it.to_str()).is_some_and(|it| it.starts_with(&format!("{name}.")) && it.ends_with("-future"))
+    };
+    log_dirs.iter().flat_map(|log_dir| list(log_dir)).filter(is_copy).filter(is_of_topic).collect()
+}
+
+/// Returns whether a directory has this topic ID, or none yet.
+pub(super) fn is_of_topic(directory: &Path, topic_id: Uuid) -> bool {
+    match std::fs::read_to_string(directory.join("partition.metadata")) {
+        Ok(text) => text.contains(&topic_id.to_string()) || !text.contains("topic_id"),
+        Err(_) => directory.is_dir(),
+    }
+}
+
+pub(super) fn base_offset(segment: &Path) -> Option<i64> {
+    segment.file_name()?.to_str()?.split_once('.')?.0.parse().ok()
+}
+
+/// Returns where the segments of a log begin, in ascending order.
+pub(super) fn base_offsets(directory: &Path) -> Vec<i64> {
+    let is_segment = |path: &&PathBuf| [".log", ".log.swap"].iter().any(|suffix| path.to_string_lossy().ends_with(suffix));
+    list(directory).iter().filter(is_segment).filter_map(|path| base_offset(path)).collect()
+}
+
+/// Returns the leader epochs that a log has noted, by their first offsets.
+pub(super) fn epochs(directory: &Path, damage: &[Rc<Damage>]) -> BTreeMap<i64, i32> {
+    let path = directory.join("leader-epoch-checkpoint");
+    let mut content = std::fs::read(&path).unwrap_or_default();
+    damage.iter().for_each(|damage| damage.undo(&path, &mut content));
+    let entry = |line: &str| line.split_once(' ').and_then(|(epoch, offset)| offset.parse::<i64>().ok().zip(epoch.parse::<i32>().ok()));
+    String::from_utf8_lossy(&content).lines().filter_map(entry).collect()
+}
+
+/// Returns the last offset in a segment, if that ends with a whole batch.
+pub(super) fn last_offset(segment: &Path) -> Option<i64> {
+    let content = std::fs::read(segment).ok()?;
+    let batches: Vec<_> = Batches::new(&content).map_while(Result::ok).collect();
+    let is_whole = batches.iter().map(|batch| batch.bytes().len()).sum::<usize>() == content.len();
+    batches.last().filter(|_| is_whole).map(|batch| batch.header().last_offset())
+}
+
+/// Returns the directories in which a node quarantines committed records that it truncated.
+pub(super) fn quarantine_dirs(log_dirs: &[PathBuf]) -> Vec<PathBuf> {
+    log_dirs.iter().flat_map(|log_dir| list(log_dir)).map(|stray| stray.join("cut")).filter(|cut| cut.is_dir()).collect()
+}
+
+pub(crate) fn list(directory: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<PathBuf> = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    paths.shared_sort();
+    paths
+}

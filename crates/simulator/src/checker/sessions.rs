@@ -1,0 +1,148 @@
+//! Tracks a connection's fetch session, to detect skipped records and starved partitions.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
+
+/// The session epochs of requests that name all their partitions.
+const FULL_EPOCHS: [i32; 2] = [-1, 0];
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Omission {
+    /// The response has batches beyond these offsets, and none for them.
+    Skipped(Range<i64>),
+    /// `times` consecutive responses had records of other partitions only.
+    Starved { offset: i64, times: usize },
+    /// The response says that the log does not have this offset.
+    OutOfRange(i64),
+}
+
+#[derive(Clone, Copy, Default)]
+struct FetchedPartition {
+    offset: i64,
+    /// The leader has said that it has records for this fetcher below this offset.
+    readable_below: i64,
+    passed_over: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Session {
+    /// The ID and the epoch of the next request, while this connection has seen the whole session.
+    next: Option<(i32, i32)>,
+    wanted: BTreeMap<(Uuid, i32), FetchedPartition>,
+}
+
+impl Session {
+    pub(super) fn follow(&mut self, request: &FetchRequest, response: &FetchResponse) -> Vec<((Uuid, i32), Omission)> {
+        let is_full = FULL_EPOCHS.contains(&request.session_epoch);
+        if response.error_code != 0 || !(is_full || self.next == Some((request.session_id, request.session_epoch))) {
+            *self = Session::default();
+            return Vec::new();
+        }
+        self.next = Some((response.session_id, request.session_epoch + 1));
+        self.take_request(request, is_full);
+
+        let mut omissions = Vec::new();
+        let mut served = Vec::new();
+        for topic in &response.responses {
+            for data in &topic.partitions {
+                let key = (topic.topic_id, data.partition_index);
+                let Some(wanted) = self.wanted.get_mut(&key) else { continue };
+                if data.error_code == ErrorCode::OffsetOutOfRange.code() && request.replica_state.replica_id < 0 {
+                    omissions.push((key, Omission::OutOfRange(wanted.offset)));
+                }
+                let can_read = data.error_code == 0 && data.diverging_epoch.epoch < 0;
+                let end = if request.isolation_level == 0 { data.high_watermark } else { data.last_stable_offset };
+                wanted.readable_below = if can_read { end } else { 0 };
+                if let Some(records) = data.records.as_ref().and_then(|records| records.as_bytes()).filter(|bytes| !bytes.is_empty()) {
+                    served.push(key);
+                    omissions.extend(gaps(wanted.offset, records).into_iter().map(|gap| (key, Omission::Skipped(gap))));
+                }
+            }
+        }
+        // Kafka moves each served partition to the back, so every partition is served within as
+        // many responses as there are partitions.
+        let max_skips = 2 * self.wanted.len() + 2;
+        for (key, wanted) in &mut self.wanted {
+            let waits = wanted.offset < wanted.readable_below && !served.contains(key);
+            wanted.passed_over = if waits { wanted.passed_over + usize::from(!served.is_empty()) } else { 0 };
+            omissions.extend(
+                (wanted.passed_over > max_skips).then_some((*key, Omission::Starved { offset: wanted.offset, times: wanted.passed_over })),
+            );
+        }
+        omissions
+    }
+
+    fn take_request(&mut self, request: &FetchRequest, is_full: bool) {
+        let before = if is_full { std::mem::take(&mut self.wanted) } else { BTreeMap::new() };
+        for topic in &request.topics {
+            for asked in &topic.partitions {
+                let key = (topic.topic_id, asked.partition);
+                let wanted = self.wanted.entry(key).or_insert_with(|| before.get(&key).copied().unwrap_or_default());
+                if wanted.offset != asked.fetch_offset {
+                    (wanted.offset, wanted.passed_over) = (asked.fetch_offset, 0);
+                }
+            }
+        }
+        for topic in &request.forgotten_topics_data {
+            self.wanted.retain(|(id, index), _| *id != topic.topic_id || !topic.partitions.contains(index));
+        }
+    }
+}
+
+/// Returns the offsets from `next` on that lie before or between the batches. It stops at a damaged
+/// batch, as a reader does.
+fn gaps(mut next: i64, records: &[u8]) -> Vec<Range<i64>> {
+    let mut gaps = Vec::new();
+    for batch in Batches::new(records).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok()) {
+        gaps.extend(Some(next..batch.header().base_offset).filter(|gap| !gap.is_empty()));
+        next = next.max(batch.header().next_offset());
+    }
+    gaps
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_wire::protocol::batch::BatchBuilder;
+    use ottla_wire::protocol::compression::Compression;
+    use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+    use ottla_wire::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+
+    use super::*;
+
+    /// Fetches two partitions at these offsets, and gets one record of one of them.
+    fn fetch(session: &mut Session, offsets: [i64; 2], (served, at): (i32, i64)) -> Vec<(i32, Omission)> {
+        let asked = (0..).zip(offsets).map(|(partition, fetch_offset)| FetchPartition { partition, fetch_offset, ..Default::default() });
+        let topics = vec![FetchTopic { partitions: asked.collect(), ..Default::default() }];
+        let mut batch = BatchBuilder::new(Compression::None).base_offset(at);
+        batch.append(0, None, None, &[]).expect("appended");
+        let batch = batch.finish().expect("a batch");
+        let data = |partition_index| PartitionData {
+            partition_index,
+            high_watermark: 100,
+            records: (partition_index == served).then(|| batch.clone().into()),
+            ..Default::default()
+        };
+        let responses = vec![FetchableTopicResponse { partitions: vec![data(0), data(1)], ..Default::default() }];
+        let omissions = session.follow(&FetchRequest { topics, ..Default::default() }, &FetchResponse { responses, ..Default::default() });
+        omissions.into_iter().map(|((_, index), omission)| (index, omission)).collect()
+    }
+
+    #[test]
+    fn offsets_before_the_first_batch_are_skipped() {
+        assert_eq!(fetch(&mut Session::default(), [3, 0], (0, 3)), []);
+        assert_eq!(fetch(&mut Session::default(), [3, 0], (0, 7)), [(0, Omission::Skipped(3..7))]);
+    }
+
+    #[test]
+    fn a_partition_starves_only_if_its_turn_never_comes() {
+        let mut session = Session::default();
+        assert!((0..20).all(|turn| fetch(&mut session, [(turn + 1) / 2, turn / 2], (turn as i32 % 2, turn / 2)).is_empty()));
+        let found: Vec<_> = (10..17).flat_map(|offset| fetch(&mut session, [offset, 10], (0, offset))).collect();
+        assert_eq!(found, [(1, Omission::Starved { offset: 10, times: 7 })]);
+    }
+}

@@ -1,0 +1,41 @@
+//! Tracks which records of [`INPUT`] the share group has acquired, received and accepted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use super::ledger::Ledger;
+use crate::load::{DELIVERY_COUNT_LIMIT, INPUT};
+
+type PartitionOffset = (i32, i64);
+
+#[derive(Default)]
+pub(super) struct Shares {
+    /// The first offset acquired per partition. The group must receive all records from there on.
+    first_acquired: BTreeMap<i32, i64>,
+    /// The records that a member has got, and those that were acquired as often as the limit allows.
+    pub(super) delivered: BTreeSet<PartitionOffset>,
+    pub(super) accepted: BTreeSet<PartitionOffset>,
+    /// The first record that its leader has handed out after it was accepted.
+    pub(super) acquired_again: Option<PartitionOffset>,
+}
+
+impl Shares {
+    /// Records an acquisition. As in Kafka, an isolated former leader may deliver from stale state.
+    pub(super) fn acquired(&mut self, partition: i32, offsets: RangeInclusive<i64>, delivery_count: i16, is_leader: bool) {
+        let (first, last) = offsets.clone().into_inner();
+        self.first_acquired.entry(partition).and_modify(|offset| *offset = first.min(*offset)).or_insert(first);
+        if delivery_count >= DELIVERY_COUNT_LIMIT {
+            self.delivered.extend(offsets.map(|offset| (partition, offset)));
+        }
+        let again = self.accepted.range((partition, first)..=(partition, last)).next().filter(|_| is_leader);
+        self.acquired_again = self.acquired_again.or(again.copied());
+    }
+
+    /// Returns a record that the group has yet to get.
+    pub(super) fn not_delivered<'a>(&self, ledgers: impl Iterator<Item = &'a Ledger>) -> Option<PartitionOffset> {
+        ledgers.filter(|ledger| ledger.topic == INPUT).find_map(|ledger| {
+            let owed = ledger.records.range(self.first_acquired.get(&ledger.partition)?..);
+            owed.map(|(&offset, _)| (ledger.partition, offset)).find(|spot| !self.delivered.contains(spot))
+        })
+    }
+}

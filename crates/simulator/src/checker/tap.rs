@@ -1,0 +1,205 @@
+//! Decodes the traffic on every connection, and extracts what each node reports as committed.
+
+use std::collections::HashMap;
+use std::ops::RangeInclusive;
+
+use anyhow::{Context, Result};
+use bytes::{Buf, Bytes, BytesMut};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::{Message, Reader};
+use ottla_wire::protocol::frame::{decode_request_header, decode_response_header};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, ShareFetchResponse};
+
+use super::sessions::{Omission, Session};
+use crate::kernel::network::SocketId;
+
+/// The ID that stands for the metadata log in a Fetch request.
+const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
+
+/// The session epoch with which a follower asks its leader to complete its pending fetch now.
+const HURRY_EPOCH: i32 = -2;
+
+pub(super) enum Claim {
+    MetadataHighWatermark(i64),
+    /// The sender's metadata log ends at this offset, with a batch of this epoch.
+    MetadataEnd {
+        offset: i64,
+        epoch: i32,
+    },
+    HighWatermark {
+        topic_id: Uuid,
+        partition: i32,
+        offset: i64,
+        log_start_offset: i64,
+    },
+    /// The topic has a name or an ID, depending on the version of the request.
+    Acknowledged {
+        topic: String,
+        topic_id: Uuid,
+        partition: i32,
+        base_offset: i64,
+        batch: Bytes,
+    },
+    /// The sender fetches as this broker, in this epoch of its registration.
+    IsReplica {
+        id: i32,
+        epoch: i64,
+    },
+    /// The sender requests a snapshot.
+    WantsSnapshot,
+    /// The sender asks its leader to complete its pending fetch now.
+    Hurries,
+    /// The sender's fetch response omits data of a partition.
+    Omitted((Uuid, i32), Omission),
+    /// The sender answers a fetch with these batches. A reader of committed records gets the producer
+    /// and the first offset of each aborted transaction too.
+    Served {
+        key: (Uuid, i32),
+        batches: Bytes,
+        aborted: Option<Vec<(i64, i64)>>,
+        is_shared: bool,
+    },
+    /// The sender hands these records to a member of the share group.
+    Acquired {
+        key: (Uuid, i32),
+        offsets: RangeInclusive<i64>,
+        delivery_count: i16,
+    },
+}
+
+/// A pending request whose response must be inspected.
+enum PendingRequest {
+    Produce(Bytes),
+    Fetch(Box<FetchRequest>),
+    ShareFetch,
+}
+
+#[derive(Default)]
+struct Connection {
+    /// The unfinished frames of the client and of the server.
+    unfinished: [BytesMut; 2],
+    /// The requests that wait, each with its key and its version, by correlation ID.
+    requests: HashMap<i32, (ApiKey, i16, PendingRequest)>,
+    session: Session,
+}
+
+#[derive(Default)]
+pub(super) struct Tap {
+    connections: HashMap<SocketId, Connection>,
+}
+
+impl Tap {
+    pub(super) fn sent(&mut self, id: SocketId, is_server: bool, bytes: &[u8]) -> Result<Vec<Claim>> {
+        let connection = self.connections.entry(id).or_default();
+        let unfinished = &mut connection.unfinished[usize::from(is_server)];
+        unfinished.extend_from_slice(bytes);
+        let mut claims = Vec::new();
+        while let Some(len) =
+            unfinished.first_chunk().map(|len| u32::from_be_bytes(*len) as usize).filter(|len| unfinished.len() >= 4 + len)
+        {
+            unfinished.advance(4);
+            let frame = unfinished.split_to(len).freeze();
+            if !is_server {
+                let mut reader = Reader::new(frame);
+                let header = decode_request_header(&mut reader)?;
+                let is = |key: &ApiKey| *key as i16 == header.request_api_key;
+                if let Some(key) = [ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetch].into_iter().find(is) {
+                    let (version, body) = (header.request_api_version, reader.into_rest());
+                    let asked = match key {
+                        ApiKey::Produce => PendingRequest::Produce(body),
+                        ApiKey::Fetch => PendingRequest::Fetch(Box::new(FetchRequest::from_bytes(body, version)?)),
+                        _ => PendingRequest::ShareFetch,
+                    };
+                    if let PendingRequest::Fetch(request) = &asked {
+                        claims.extend(fetching(request));
+                    }
+                    connection.requests.insert(header.correlation_id, (key, version, asked));
+                }
+                claims.extend(is(&ApiKey::FetchSnapshot).then_some(Claim::WantsSnapshot));
+            } else if let Some((key, version, asked)) = connection.requests.remove(&frame.clone().try_get_i32()?) {
+                let mut reader = Reader::new(frame);
+                decode_response_header(&mut reader, key, version)?;
+                match asked {
+                    PendingRequest::Produce(body) => {
+                        claims
+                            .extend(produced(ProduceRequest::from_bytes(body, version)?, ProduceResponse::decode(&mut reader, version)?)?);
+                    }
+                    PendingRequest::Fetch(request) => {
+                        let response = FetchResponse::decode(&mut reader, version)?;
+                        let omissions = connection.session.follow(&request, &response);
+                        claims.extend(fetched(&request, response));
+                        claims.extend(omissions.into_iter().map(|(key, omission)| Claim::Omitted(key, omission)));
+                    }
+                    PendingRequest::ShareFetch => claims.extend(acquired(&ShareFetchResponse::decode(&mut reader, version)?)),
+                }
+            }
+        }
+        Ok(claims)
+    }
+}
+
+fn fetching(request: &FetchRequest) -> Vec<Claim> {
+    let of_metadata = request.topics.iter().filter(|it| it.topic_id == METADATA_TOPIC_ID).flat_map(|it| &it.partitions);
+    let mut claims: Vec<Claim> =
+        of_metadata.map(|it| Claim::MetadataEnd { offset: it.fetch_offset, epoch: it.last_fetched_epoch }).collect();
+    let replica = &request.replica_state;
+    claims.extend((replica.replica_epoch >= 0).then_some(Claim::IsReplica { id: replica.replica_id, epoch: replica.replica_epoch }));
+    claims.extend((request.session_epoch == HURRY_EPOCH).then_some(Claim::Hurries));
+    claims
+}
+
+fn acquired(response: &ShareFetchResponse) -> Vec<Claim> {
+    let mut claims = Vec::new();
+    for topic in &response.responses {
+        for data in &topic.partitions {
+            claims.extend(data.acquired_records.iter().map(|range| Claim::Acquired {
+                key: (topic.topic_id, data.partition_index),
+                offsets: range.first_offset..=range.last_offset,
+                delivery_count: range.delivery_count,
+            }));
+            if let Some(batches) = data.records.as_ref().and_then(|records| records.as_bytes().cloned()) {
+                claims.push(Claim::Served { key: (topic.topic_id, data.partition_index), batches, aborted: None, is_shared: true });
+            }
+        }
+    }
+    claims
+}
+
+fn fetched(request: &FetchRequest, response: FetchResponse) -> Vec<Claim> {
+    let mut claims = Vec::new();
+    for topic in response.responses {
+        for data in topic.partitions.iter().filter(|data| data.error_code == 0 && data.high_watermark > 0) {
+            claims.push(match topic.topic_id {
+                METADATA_TOPIC_ID => Claim::MetadataHighWatermark(data.high_watermark),
+                topic_id => Claim::HighWatermark {
+                    topic_id,
+                    partition: data.partition_index,
+                    offset: data.high_watermark,
+                    log_start_offset: data.log_start_offset,
+                },
+            });
+            let batches = data.records.as_ref().and_then(|records| records.as_bytes().cloned());
+            if let Some(batches) = batches.filter(|_| request.replica_state.replica_id < 0) {
+                let aborted = data.aborted_transactions.iter().flatten().map(|it| (it.producer_id, it.first_offset));
+                let aborted = (request.isolation_level == 1).then(|| aborted.collect());
+                claims.push(Claim::Served { key: (topic.topic_id, data.partition_index), batches, aborted, is_shared: false });
+            }
+        }
+    }
+    claims
+}
+
+fn produced(request: ProduceRequest, response: ProduceResponse) -> Result<Vec<Claim>> {
+    let mut claims = Vec::new();
+    for topic in response.responses.into_iter().filter(|_| request.acks == -1) {
+        let asked = request.topic_data.iter().filter(|asked| (&asked.name, asked.topic_id) == (&topic.name, topic.topic_id));
+        for answer in topic.partition_responses.iter().filter(|answer| answer.error_code == 0) {
+            let data = asked.clone().flat_map(|asked| &asked.partition_data).find(|data| data.index == answer.index);
+            let batch = data.and_then(|data| data.records.as_ref()?.as_bytes().cloned()).context("an answer to no batch")?;
+            let (topic, topic_id) = (topic.name.clone(), topic.topic_id);
+            claims.push(Claim::Acknowledged { topic, topic_id, partition: answer.index, base_offset: answer.base_offset, batch });
+        }
+    }
+    Ok(claims)
+}

@@ -1,0 +1,104 @@
+//! Transcodes JSON objects. Pass-through columns in canonical form are copied as bytes.
+
+use std::ops::Range;
+
+use ottla_java::json::list;
+use ottla_sql_language::{Field, Row, SqlType, Value};
+
+use super::scan::{Scanner, FieldUse};
+use super::write;
+
+pub struct Transcoder {
+    scanner: Scanner,
+    wants: Box<[FieldUse]>,
+    members: Box<[OutputColumn]>,
+}
+
+struct OutputColumn {
+    head: Box<[u8]>,
+    sql_type: SqlType,
+    /// The input column that it copies.
+    copy: Option<usize>,
+}
+
+/// Reusable buffers for a record that has been read but not yet written.
+#[derive(Default)]
+pub struct RowBuffer {
+    /// The decoded columns. The caller may append more.
+    pub row: Row,
+    /// The values of the written columns that are not copies, in their order.
+    pub computed: Row,
+    /// Where the record has each column's bytes. A range is empty if they cannot be copied.
+    places: Vec<Range<usize>>,
+}
+
+impl RowBuffer {
+    /// If a column of `record` is copied as bytes, returns the length of its text, or 0 for another type.
+    #[inline]
+    pub fn copied_text_bytes(&self, record: &[u8], column: usize) -> Option<usize> {
+        let json = self.bytes_of(record, column)?;
+        Some(if json[0] == b'"' { json.len() - 2 } else { 0 })
+    }
+
+    #[inline]
+    fn bytes_of<'a>(&self, record: &'a [u8], column: usize) -> Option<&'a [u8]> {
+        let place = self.places[column].clone();
+        if place.is_empty() { None } else { record.get(place) }
+    }
+
+    /// Sets `width` columns to NULL. Most are already, and then cost no call.
+    #[inline]
+    fn reset(&mut self, width: usize) {
+        if self.row.len() != width || self.places.len() != width {
+            self.row.resize_with(width, Value::default);
+            self.places.resize(width, 0..0);
+        }
+        self.row.iter_mut().filter(|value| !matches!(value, Value::Null)).for_each(|value| *value = Value::Null);
+        self.places.iter_mut().for_each(|place| place.end = 0);
+        self.computed.clear();
+    }
+}
+
+impl Transcoder {
+    /// Returns `None` if a copy has another type than its column.
+    pub(super) fn new(
+        scanner: Scanner,
+        (from, to): (&[Field], &[Field]),
+        copies: &[Option<usize>],
+        looked_at: &[bool],
+    ) -> Option<Transcoder> {
+        let (mut wants, mut members) = (vec![FieldUse::Check; from.len()], Vec::new());
+        for (field, copy) in to.iter().zip(copies) {
+            if let Some(column) = *copy {
+                from.get(column).filter(|own| own.sql_type == field.sql_type)?;
+                wants[column] = FieldUse::Copy;
+            }
+            members.push(OutputColumn { head: write::head(&field.name), sql_type: field.sql_type.clone(), copy: *copy });
+        }
+        wants.iter_mut().zip(looked_at).filter(|(_, is_looked_at)| **is_looked_at).for_each(|(want, _)| *want = FieldUse::Value);
+        (to.len() == copies.len()).then(|| Transcoder { scanner, wants: wants.into(), members: members.into() })
+    }
+
+    /// Returns false if the caller must fall back to `Serde::read`, as for every invalid record.
+    pub fn read(&self, record: &[u8], draft: &mut RowBuffer) -> bool {
+        draft.reset(self.wants.len());
+        let RowBuffer { row, places, .. } = draft;
+        self.scanner.read(record, row, |column| self.wants[column], |column, place| places[column] = place).is_some()
+    }
+
+    /// Appends the result for the record that `draft` was read from. Returns false if a value does
+    /// not fit its column, which `Serde::write` can explain; `out` then ends in a part of it.
+    pub fn write(&self, record: &[u8], draft: &RowBuffer, out: &mut Vec<u8>) -> bool {
+        let mut computed = draft.computed.iter();
+        let written = list(out, b"{}", &self.members, |out, OutputColumn { head, sql_type, copy }| {
+            out.extend_from_slice(head);
+            if let Some(json) = copy.and_then(|column| draft.bytes_of(record, column)) {
+                out.extend_from_slice(json);
+                return Ok(());
+            }
+            let value = copy.map_or_else(|| computed.next(), |column| draft.row.get(column)).ok_or(())?;
+            write::value(value, sql_type, out).map_err(drop)
+        });
+        written.is_ok()
+    }
+}

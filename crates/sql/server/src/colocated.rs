@@ -1,0 +1,94 @@
+//! Runs the SQL server co-located with a broker: `ottla serve --with sql`.
+
+use ottla_service::colocated::{ColocatedService, Ready, Running, ServiceContext};
+use ottla_service::endpoint::Pending;
+use ottla_sql::Properties;
+use ottla_wire::common::errors::one_line;
+
+use crate::config::{CONNECT_URL, DEFAULT_PORT, JAVA_OPTIONS, InheritedSecurity, REGISTRY, REGISTRY_USER, STREAMS, VARIABLES, prefixed};
+use crate::layers::{java_properties, overlay};
+use crate::server::Server;
+
+const NAME: &str = "sql";
+
+pub const SERVICE: ColocatedService = ColocatedService {
+    name: NAME,
+    default_port: DEFAULT_PORT,
+    // It deletes topics, and makes connectors, which read and write files.
+    stays_on_localhost: true,
+    is_in_all: true,
+    is_parallel: true,
+    java_options: Some(JAVA_OPTIONS),
+    start: start_boxed,
+};
+
+#[inline(never)]
+fn start_boxed(context: ServiceContext) -> Pending<'static, Result<Running, String>> {
+    Box::pin(start(context))
+}
+
+/// `given` are the user's properties.
+fn properties(context: &ServiceContext, given: Properties) -> anyhow::Result<(Properties, InheritedSecurity)> {
+    let registry_url = format!("{REGISTRY}url");
+    let mut all = Properties::from([
+        ("bootstrap.servers".to_owned(), context.bootstrap_servers.clone()),
+        ("listeners".to_owned(), context.listener()),
+        (registry_url.clone(), context.sibling("schema-registry").unwrap_or_default()),
+        (CONNECT_URL.to_owned(), context.sibling("connect").unwrap_or_default()),
+    ]);
+    let mut lent = InheritedSecurity { users: context.users()?, ..InheritedSecurity::default() };
+    if let Some(security) = context.security.clone() {
+        let trust: Properties = security.client.clone().into_iter().filter(|(key, _)| key.starts_with("ssl.truststore.")).collect();
+        all.extend(prefixed(STREAMS, security.client).into_iter().chain(prefixed("listener.name.https.", security.tls)));
+        // Send cluster passwords only to co-located services, never to user-configured URLs.
+        if !given.contains_key(&registry_url) {
+            all.extend(prefixed(REGISTRY, trust.clone()));
+            all.insert(format!("{REGISTRY}basic.auth.credentials.source"), "USER_INFO".to_owned());
+            all.insert(REGISTRY_USER.to_owned(), format!("{}:{}", security.user, security.password.expose()));
+            lent.has_registry_login = !given.contains_key(REGISTRY_USER);
+        }
+        lent.has_own_connect = !given.contains_key(CONNECT_URL);
+        if lent.has_own_connect {
+            all.extend(prefixed("ksql.connect.", trust));
+        }
+        lent.kept_topics.clone_from(&context.sibling_topics);
+    }
+    overlay(&mut all, given)?;
+    Ok((all, lent))
+}
+
+async fn start(context: ServiceContext) -> Result<Running, String> {
+    let read = || {
+        let mut given = context.variables(NAME, VARIABLES)?;
+        overlay(&mut given, java_properties()?)?;
+        overlay(&mut given, context.properties.clone())?;
+        properties(&context, given)
+    };
+    let (all, lent) = read().map_err(|error| one_line(&error))?;
+    let server = Server::start_with(all, lent).await.map_err(|error| match error.port_in_use {
+        Some(_) => format!("{error}; choose another with --with sql=PORT"),
+        None => error.message,
+    })?;
+    let ready = Ready { line: server.ready_line(), url: server.url().to_owned(), ..Ready::default() };
+    Ok(Running::until_stopped(ready, Box::pin(server.stop())))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_security::secret::Secret;
+    use ottla_service::colocated::Security;
+
+    use super::*;
+
+    #[test]
+    fn the_administrators_password_goes_only_to_the_registry_of_the_same_node() {
+        let logins = |named: &[&str]| {
+            let [client, tls, rules] = Default::default();
+            let security = Security { client, tls, rules, user: "admin".to_owned(), password: Secret::new("hunter2") };
+            let context = ServiceContext { security: Some(security), ..ServiceContext::default() };
+            let given = named.iter().map(|key| ((*key).to_owned(), "http://other.example".to_owned())).collect();
+            properties(&context, given).unwrap().0.values().filter(|value| value.contains("hunter2")).count()
+        };
+        assert_eq!([logins(&[]), logins(&[CONNECT_URL]), logins(&["ksql.schema.registry.url"])], [1, 1, 0]);
+    }
+}

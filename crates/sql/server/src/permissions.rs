@@ -1,0 +1,107 @@
+//! Checks the caller's ACLs for a statement, because queries run as the server's principal.
+//!
+//! A stream or table uses its topic's ACLs. Changing or dropping it needs `Write`, or a reader
+//! could redirect its writers to another topic.
+
+use std::sync::Arc;
+
+use ottla_schema::names;
+use ottla_service::caller::AclOperation::{self, Alter, Create, Delete, Describe, DescribeConfigs, Read, Write};
+use ottla_service::caller::{Caller, Resource};
+use ottla_sql::{Engine, PersistentQuery, Plan, Source};
+use ottla_sql_language::ast::{Listing, Statement};
+
+use crate::api_error::Result;
+use crate::transients::Transient;
+
+pub(crate) fn on_topic(caller: &Caller, operation: AclOperation, topic: &str) -> Result<()> {
+    Ok(caller.require(operation, Resource::topic(topic))?)
+}
+
+fn on_cluster(caller: &Caller, operation: AclOperation) -> Result<()> {
+    Ok(caller.require(operation, Resource::CLUSTER)?)
+}
+
+pub(crate) fn sees_topic(caller: &Caller, topic: &str) -> bool {
+    caller.may(Describe, Resource::topic(topic))
+}
+
+/// Whether the caller may see a query, whose text reveals its sources and their columns.
+pub(crate) fn sees_query(caller: &Caller, query: &PersistentQuery) -> bool {
+    query.sources.iter().chain(&query.sink).all(|source| sees_topic(caller, &source.topic))
+}
+
+/// Whether the caller may see and end a push query.
+pub(crate) fn owns(caller: &Caller, transient: &Transient) -> bool {
+    transient.owner == caller.holder() || caller.may(Alter, Resource::CLUSTER)
+}
+
+pub(crate) fn check_owner(caller: &Caller, transient: &Transient) -> Result<()> {
+    if owns(caller, transient) { Ok(()) } else { on_cluster(caller, Alter) }
+}
+
+/// Authorizes what the statement names. For a command, [`check_plan`] does the rest.
+pub(crate) fn check_statement(caller: &Caller, engine: &Engine, statement: &Statement) -> Result<()> {
+    if caller.may_do_all() {
+        return Ok(());
+    }
+    // The engine refuses a name that it does not know.
+    let on_source = |operation, name: &str| engine.source(name).map_or(Ok(()), |source| on_topic(caller, operation, &source.topic));
+    let reads = |query: &ottla_sql_language::ast::Query| {
+        let mut relations = [&query.from].into_iter().chain(query.joins.iter().map(|join| &join.relation));
+        relations.try_for_each(|relation| on_source(Read, &relation.source.name))
+    };
+    match statement {
+        Statement::Query(query) => reads(query),
+        // The errors of a plan quote the columns and the dependents of what it would replace.
+        Statement::CreateAsSelect(create) => reads(&create.query).and_then(|()| on_source(Describe, &create.name.name)),
+        Statement::CreateSource(create) => on_source(Describe, &create.name.name),
+        Statement::InsertInto(insert) => reads(&insert.query).and_then(|()| on_source(Write, &insert.target.name)),
+        Statement::InsertValues(insert) => on_source(Write, &insert.target.name),
+        Statement::Explain { statement, .. } => check_statement(caller, engine, statement),
+        Statement::Print(print) => on_topic(caller, Read, &print.topic),
+        Statement::Describe { name, .. } | Statement::DropSource { name, .. } | Statement::AlterSource { name, .. } => {
+            on_source(Describe, &name.name)
+        }
+        Statement::ExplainQuery(id) => {
+            let sources = engine.query(&id.name).into_iter().flat_map(|query| query.sources.iter().chain(&query.sink));
+            sources.map(|source| &source.topic).try_for_each(|topic| on_topic(caller, Describe, topic))
+        }
+        Statement::AssertTopic { topic, .. } => on_topic(caller, Describe, topic),
+        Statement::AssertSchema { subject: Some(subject), .. } => on_topic(caller, Describe, names::topic_of(subject)),
+        // The permission that Connect itself requires, unless the server has its own credentials.
+        Statement::CreateConnector { .. } | Statement::DropConnector { .. } => on_cluster(caller, Alter),
+        Statement::DescribeConnector(_) | Statement::List(Listing::Connectors(_) | Listing::Properties) => {
+            on_cluster(caller, DescribeConfigs)
+        }
+        Statement::CreateType { .. } | Statement::DropType { .. } => on_cluster(caller, Alter),
+        _ => Ok(()),
+    }
+}
+
+/// Authorizes all effects of a command. `before` is the engine that made the plan.
+pub(crate) fn check_plan(caller: &Caller, before: &Engine, plan: &Plan) -> Result<()> {
+    if caller.may_do_all() || plan.is_empty() {
+        return Ok(());
+    }
+    let mut after = before.clone();
+    let applied = after.apply(&plan.command)?;
+    let differs = |from: &Engine, source: &Arc<Source>| from.source(&source.name).is_none_or(|other| !Arc::ptr_eq(other, source));
+    let mut needs: Vec<(AclOperation, &str)> = Vec::new();
+    needs.extend(before.sources().filter(|source| differs(&after, source)).map(|source| (Write, &*source.topic)));
+    needs.extend(after.sources().filter(|source| differs(before, source) && !source.is_derived).map(|source| (Read, &*source.topic)));
+    if let Some(query) = &applied.started {
+        needs.extend(query.sources.iter().map(|source| (Read, &*source.topic)));
+    }
+    for query in applied.started.iter().chain(&applied.terminated).chain(&applied.paused).chain(&applied.resumed) {
+        needs.extend(query.sink.as_ref().or(query.sources.first()).map(|source| (Write, &*source.topic)));
+    }
+    needs.extend(plan.topics_with_new_schemas().map(|topic| (Write, topic)));
+    needs.extend(plan.deleted_topic().map(|topic| (Delete, topic)));
+    needs.extend(plan.new_topic().map(|topic| (Create, topic)));
+    // As at the brokers, `Create` on the cluster stands for every topic.
+    let creates_all =
+        |topic| caller.may(Create, Resource::CLUSTER) && (caller.uses_cluster_acls() || caller.may(Create, Resource::topic(topic)));
+    needs.retain(|(operation, topic)| *operation != Create || !creates_all(topic));
+    needs.into_iter().try_for_each(|(operation, topic)| on_topic(caller, operation, topic))
+}

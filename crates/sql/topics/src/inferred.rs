@@ -1,0 +1,229 @@
+//! Exposes an undeclared topic as a stream, with columns inferred from the registry or a sample.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use ottla_sql::Source;
+use ottla_sql_formats::{Guess, UsedFields, Kind, Mixture, Part, Sample, SchemaRegistry, guess, infer};
+use ottla_sql_language::ast::SourceKind;
+use ottla_sql_language::{Name, Quoting, SqlResult, is_system_column, quoted_if_needed};
+use ottla_sql_standard::is_time_text;
+use ottla_wire::internal::SharedSort;
+
+use crate::cluster::{Spans, size_of_spans};
+use crate::mentions::Mentions;
+use crate::reading::Record;
+use crate::run::Run;
+
+/// The number of records sampled at each end of a topic.
+const SAMPLE: i64 = 500;
+const SAMPLE_BYTES: usize = 32 << 20;
+/// A topic within these limits is sampled in full.
+pub(crate) const SMALL_TOPIC: u64 = 20_000;
+const SMALL_TOPIC_BYTES: usize = 8 << 20;
+/// The maximum number of columns in the CREATE STREAM that is suggested for CSV.
+const MAX_ADVISED_COLUMNS: usize = 100;
+
+const PARTS: [Part; 2] = [Part::Key, Part::Value];
+
+/// A topic with its inferred schema. Each pair is (key, value).
+pub(crate) struct InferredTopic {
+    pub(crate) source: Arc<Source>,
+    pub(crate) guesses: [Guess; 2],
+    /// Whether the sample covers every record.
+    pub(crate) is_whole: bool,
+    samples: [Sample; 2],
+    /// Whether a sample has grown since its guess.
+    has_grown: [bool; 2],
+    /// The inferred key, before conflicts with value columns were resolved.
+    own_key: Guess,
+}
+
+impl InferredTopic {
+    pub(crate) fn sample(run: &Run<'_>, name: Name, topic: &str, spans: &Spans) -> anyhow::Result<InferredTopic> {
+        let each = (SAMPLE / spans.values().filter(|span| !span.is_empty()).count().max(1) as i64).max(10);
+        let [mut first, mut middle, mut last] = [Spans::new(), Spans::new(), Spans::new()];
+        for (partition, span) in spans {
+            let middle_start = span.end.min(span.start + each);
+            let middle_end = middle_start.max(span.end - each);
+            first.insert(partition.clone(), span.start..middle_start);
+            middle.insert(partition.clone(), middle_start..middle_end);
+            last.insert(partition.clone(), middle_end..span.end);
+        }
+        let mut samples = PARTS.map(|part| Sample::new(part, is_time_text));
+        let has_ends = take(run, &first, SAMPLE_BYTES, &mut samples)? & take(run, &last, SAMPLE_BYTES, &mut samples)?;
+        // Both ends may hold nothing but aborted records or tombstones. A schema needs no more records.
+        let is_small = size_of_spans(spans) <= SMALL_TOPIC && !samples.iter().any(Sample::is_framed);
+        let has_middle = match () {
+            () if samples[1].is_empty() || is_small => take(run, &middle, SMALL_TOPIC_BYTES, &mut samples)?,
+            () => size_of_spans(&middle) == 0,
+        };
+        let [key, value] = [guess(topic, &samples[0], run.registry())?, guess(topic, &samples[1], run.registry())?];
+        let (source, guesses) = source_of(name, topic, key.clone(), value);
+        Ok(InferredTopic { source, guesses, is_whole: has_ends && has_middle, samples, has_grown: [false; 2], own_key: key })
+    }
+
+    /// Adds a record's key or value to the sample. Returns false for an outlier.
+    pub(crate) fn learn(&mut self, part: Part, record: &Record<'_>) -> bool {
+        let index = usize::from(part == Part::Value);
+        let Some(bytes) = record.part(part).filter(|bytes| !self.guesses[index].is_outlier(bytes)) else { return false };
+        self.samples[index].add(bytes);
+        self.has_grown[index] = true;
+        true
+    }
+
+    /// Infers the schema again, and returns whether the columns changed.
+    pub(crate) fn guess_again(&mut self, registry: Option<&dyn SchemaRegistry>) -> SqlResult<bool> {
+        let (topic, [key_has_grown, value_has_grown]) = (&self.source.topic, std::mem::take(&mut self.has_grown));
+        if !key_has_grown && !value_has_grown {
+            return Ok(false);
+        }
+        if key_has_grown {
+            self.own_key = guess(topic, &self.samples[0], registry)?;
+        }
+        let value = if value_has_grown { guess(topic, &self.samples[1], registry)? } else { self.guesses[1].clone() };
+        let (source, guesses) = source_of(self.source.name.clone(), topic, self.own_key.clone(), value);
+        self.source = source;
+        Ok(std::mem::replace(&mut self.guesses, guesses) != self.guesses)
+    }
+
+    /// Returns the columns and fields that a query names, each with its kind.
+    fn named<'a>(&'a self, interest: &UsedFields) -> Vec<(&'a Name, &'a Kind)> {
+        let columns = self.guesses.iter().flat_map(|guess| guess.columns.iter().zip(&guess.members));
+        let mut open: Vec<_> = columns.map(|(column, member)| (&column.name, &member.kind)).collect();
+        let mut named = Vec::new();
+        while let Some((name, mut kind)) = open.pop() {
+            while let Kind::Array(inner) | Kind::Map(inner) = kind {
+                kind = inner;
+            }
+            if interest.names(name) {
+                named.push((name, kind));
+                if let Kind::Struct(members) = kind {
+                    open.extend(members.iter().map(|member| (&member.name, &member.kind)));
+                }
+            }
+        }
+        named
+    }
+
+    /// Returns whether a query names a column or field of which no value has been seen.
+    pub(crate) fn has_unknown(&self, interest: &UsedFields) -> bool {
+        self.named(interest)
+            .iter()
+            .any(|(_, kind)| matches!(kind, Kind::Unknown) || matches!(kind, Kind::Struct(members) if members.is_empty()))
+    }
+
+    /// Warns about string columns that partly hold numbers or times.
+    pub(crate) fn mixtures(&self, mentions: &Mentions) -> Vec<String> {
+        let warning = |(name, kind): (&Name, &Kind)| {
+            let (has, sql_type) = match kind {
+                Kind::Text(Mixture::Numbers) => ("numbers", "DOUBLE"),
+                Kind::Text(Mixture::Times) => ("times", "TIMESTAMP"),
+                _ => return None,
+            };
+            let (topic, name) = (&self.source.topic, quoted_if_needed(name));
+            Some(format!(
+                "{name} of {topic} mixes {has} with other values, so it is compared and sorted as text; \
+                 TRY_CAST({name} AS {sql_type}) gives the {has}, and NULL for the rest"
+            ))
+        };
+        let named = self.named(&mentions.interest).into_iter().rev();
+        named.filter(|(name, _)| mentions.uncast.contains(&name.to_uppercase())).filter_map(warning).collect()
+    }
+
+    /// Whether the query uses, without a cast, a column seen only with integers.
+    pub(crate) fn has_integers(&self, mentions: &Mentions) -> bool {
+        self.named(&mentions.interest).iter().any(|(name, kind)| **kind == Kind::BigInt && mentions.uncast.contains(&name.to_uppercase()))
+    }
+
+    /// Warns about fields that cannot be columns because their names are reserved.
+    pub(crate) fn hidden_fields(&self, registry: Option<&dyn SchemaRegistry>) -> Vec<String> {
+        let Source { topic, value_format, .. } = &*self.source;
+        let mut names: Vec<String> = match registry.filter(|_| value_format.format.uses_registry()) {
+            Some(registry) => {
+                let inferred = infer(registry, Some(topic), Part::Value, value_format);
+                inferred.into_iter().flat_map(|inferred| inferred.columns).map(|column| column.name.to_string()).collect()
+            }
+            None => self.samples[1].hidden_members(),
+        };
+        names.retain(|name| is_system_column(name));
+        names.shared_sort();
+        names.iter().map(|name| format!("the field {name} of {topic} is left out, because SQL has a column of that name")).collect()
+    }
+
+    /// Suggests a CREATE STREAM statement if the values look like CSV.
+    pub(crate) fn hint(&self) -> Option<String> {
+        let (delimiter, count) = self.samples[1].delimiter().filter(|(_, count)| *count <= MAX_ADVISED_COLUMNS)?;
+        let columns: Vec<String> = (1..=count).map(|number| format!("C{number} STRING")).collect();
+        let delimiter = match delimiter {
+            ',' => String::new(),
+            '\t' => ", VALUE_DELIMITER='TAB'".to_owned(),
+            other => format!(", VALUE_DELIMITER='{other}'"),
+        };
+        let (name, topic) = (quoted_if_needed(&self.source.name), &self.source.topic);
+        Some(format!(
+            "the values of {topic} look like CSV; this gives each field a column: \
+             CREATE STREAM {name} ({}) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='DELIMITED'{delimiter});",
+            columns.join(", ")
+        ))
+    }
+
+    /// Returns the lines that are appended to a query's error.
+    pub(crate) fn explanation(&self) -> String {
+        let columns = self.source.schema.columns.iter();
+        let columns: Vec<String> =
+            columns.map(|column| format!("{} {}", quoted_if_needed(&column.name), column.sql_type.base_name())).collect();
+        let hint = self.hint().map(|hint| format!("\nHint: {hint}")).unwrap_or_default();
+        format!("\nThe records of {} show: {}{hint}", self.source.topic, columns.join(", "))
+    }
+
+    /// Returns the statement that declares the columns.
+    pub(crate) fn declaration(&self) -> String {
+        let source = &self.source;
+        let columns: Vec<String> = source.schema.columns.iter().map(|column| column.to_sql(Quoting::IfNeeded)).collect();
+        let (key, value) = (source.key_format.format.name(), source.value_format.format.name());
+        let bare = if source.value_format.is_unwrapped() { ", WRAP_SINGLE_VALUE=false" } else { "" };
+        let with = format!("KAFKA_TOPIC='{}', KEY_FORMAT='{key}', VALUE_FORMAT='{value}'{bare}", source.topic);
+        format!("CREATE STREAM {} ({}) WITH ({with});", quoted_if_needed(&source.name), columns.join(", "))
+    }
+}
+
+/// Samples records until it has a value and `max_bytes`. Returns whether it read them all.
+fn take(run: &Run<'_>, spans: &Spans, max_bytes: usize, samples: &mut [Sample; 2]) -> anyhow::Result<bool> {
+    let (mut reading, mut bytes) = (run.read(spans, false)?, 0);
+    while let Some(record) = reading.next()? {
+        if bytes >= max_bytes && !samples[1].is_empty() {
+            return Ok(false);
+        }
+        for (sample, part) in samples.iter_mut().zip(PARTS) {
+            record.part(part).into_iter().for_each(|bytes| sample.add(bytes));
+        }
+        bytes += record.size();
+    }
+    Ok(true)
+}
+
+fn source_of(name: Name, topic: &str, mut key: Guess, value: Guess) -> (Arc<Source>, [Guess; 2]) {
+    let mut taken: HashSet<Name> = key.columns.iter().chain(&value.columns).map(|column| column.name.clone()).collect();
+    for column in key.columns.iter_mut().filter(|column| value.columns.iter().any(|other| other.name == column.name)) {
+        let field = column.name.clone();
+        while !taken.insert(column.name.clone()) {
+            column.name = format!("{}_", column.name).into();
+        }
+        key.spec.renamed.insert(column.name.clone(), field);
+    }
+    let source = Source {
+        name,
+        kind: SourceKind::Stream,
+        schema: key.columns.iter().chain(&value.columns).cloned().collect(),
+        topic: topic.to_owned(),
+        key_format: key.spec.clone(),
+        window: None,
+        value_format: value.spec.clone(),
+        timestamp: None,
+        statement: String::new(),
+        is_source: true,
+        is_derived: false,
+    };
+    (Arc::new(source), [key, value])
+}

@@ -1,0 +1,331 @@
+//! The health checks: finds problems in a cluster snapshot, and recommends fixes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indicatif::HumanBytes;
+use ottla_admin_tools::counts::counted;
+use ottla_cli::exit::excerpt;
+use ottla_cli::time::utc_text;
+use ottla_tiered_storage::records::{METADATA_TOPIC, OWNER_TOPIC};
+use ottla_wire::common::topic_name;
+use ottla_wire::internal::service_report::{ServiceReport, State};
+
+use super::facts::{Broker, Snapshot, DataGap, Quorum, Unreachable};
+use super::report::{Check, Items, Report, Status};
+
+/// A disk that is this full gets a warning.
+const NEARLY_FULL_PERCENT: i128 = 90;
+/// A nearly full disk is a problem once it has no room for a segment of the default size.
+const FULL_BELOW_BYTES: i64 = 1 << 30;
+const EXPIRES_SOON_DAYS: i64 = 30;
+const DAY_MS: i64 = 86_400_000;
+/// Kafka's default replication factor for internal topics.
+const INTERNAL_REPLICAS: usize = 3;
+
+const RENEW: &str = "renew each; 'ottla certificates DIR' renews those that it has made";
+
+pub(super) fn cluster(facts: &Snapshot) -> Report {
+    let mut checks = vec![
+        nodes(facts),
+        quorum(facts),
+        partitions(facts),
+        disks(facts),
+        certificates(facts),
+        transactions(facts),
+        internal_topics(facts),
+    ];
+    if !facts.tiers.is_empty() || !facts.uploads.is_empty() || facts.unlisted_uploads.is_some() {
+        checks.push(super::bucket::evaluate(facts));
+    }
+    checks.extend((!facts.services.is_empty()).then(|| services(facts)));
+    // It comes last, so that the others keep their places in the JSON.
+    checks.extend(super::balance::evaluate(facts));
+    Report { cluster_id: facts.cluster_id.clone(), node: None, checks }
+}
+
+/// Returns the report about a cluster of which no broker answers.
+pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
+    let mut nodes = Check::new("nodes");
+    let advice = if cause.has_expired { RENEW } else { "check the address and advertised.listeners, and start the brokers" };
+    nodes.fail("clusterUnreachable", format!("no broker answers: {}", excerpt(&cause.reason)), cause.advice.as_deref().unwrap_or(advice));
+    let mut checks = vec![nodes];
+    let others = ["quorum", "partitions", "disks", "certificates", "transactions", "internal topics"];
+    for name in others.into_iter().take(if node.is_some() { 2 } else { others.len() }) {
+        checks.push(Check { gaps: vec![DataGap::transient("no broker answers")], ..Check::new(name) });
+    }
+    Report { cluster_id: None, node, checks }
+}
+
+fn nodes(facts: &Snapshot) -> Check {
+    let mut check = Check::new("nodes");
+    let (mut fenced, mut silent) = (Items::of("broker"), Items::of("broker"));
+    for (id, broker) in &facts.brokers {
+        match broker {
+            Broker::Running { .. } => {}
+            Broker::Unreachable(cause) => silent.add(format_args!("{id} ({})", cause.reason)),
+            Broker::Fenced => fenced.add(format_args!("{id}")),
+        }
+    }
+    check.list(
+        Status::Problem,
+        "brokerUnreachable",
+        silent,
+        "unreachable",
+        "start each, or check the network and its advertised.listeners",
+    );
+    let advice = "start each, or read its log; if one is gone for good, run 'ottla cluster decommission --id ID'";
+    check.list(Status::Problem, "brokerFenced", fenced, "fenced", advice);
+    check.skip(facts.unlisted_brokers.as_ref());
+    check.summary = format!("{} running, none fenced", counted(facts.brokers.len(), "broker"));
+    check
+}
+
+fn services(facts: &Snapshot) -> Check {
+    let mut check = Check::new("services");
+    for ServiceReport { name, state, ends, last_end } in &facts.services {
+        let (ended_ms, cause) = last_end.as_ref().map_or((0, String::new()), |(at_ms, cause)| (*at_ms, excerpt(cause)));
+        let history = format!("has stopped {}, last at {}: {cause}", counted(*ends as usize, "time"), utc_text(ended_ms));
+        match state {
+            State::Restarting => {
+                check.fail("serviceDown", format!("{name} is down; it {history}"), "read the node's log; the node keeps starting it");
+            }
+            State::Silent => {
+                check.fail("serviceSilent", format!("{name} does not answer"), "wait: the node replaces its process within a minute");
+            }
+            State::Running if *ends > 0 && facts.now_ms - ended_ms < DAY_MS => {
+                check.warn("serviceRestarted", format!("{name} runs again, but {history}"), "read the node's log around that time");
+            }
+            State::Running => {}
+        }
+    }
+    check.summary = format!("{} running", facts.services.iter().map(|service| &*service.name).collect::<Vec<_>>().join(", "));
+    check
+}
+
+/// Adds the reason to the quorum check if no leader has described the quorum.
+pub(super) fn require_leader(check: &mut Check, quorum: &Quorum) {
+    match quorum {
+        Quorum::Led(_) => {}
+        Quorum::Leaderless(reason) => {
+            let advice = "start controllers until a majority runs; until then no partition gets a new leader";
+            check.fail("noQuorumLeader", format!("no leader: {reason}"), advice);
+        }
+        Quorum::Unknown(gap) => check.skip(Some(gap)),
+    }
+}
+
+fn quorum(facts: &Snapshot) -> Check {
+    let mut check = Check::new("quorum");
+    require_leader(&mut check, &facts.quorum);
+    let Quorum::Led(leader) = &facts.quorum else { return check };
+    let (mut silent, mut lagging) = (Items::of("voter"), Items::of("voter"));
+    for voter in &leader.log.current_voters {
+        let id = voter.replica_id;
+        if voter.last_fetch_timestamp < 0 {
+            silent.add(format_args!("{id} (since the election)"));
+        } else if leader.is_silent(voter) {
+            silent.add(format_args!("{id} (for {} s)", (leader.now_ms - voter.last_fetch_timestamp) / 1000));
+        } else if leader.lags(voter) {
+            lagging.add(format_args!("{id} (by {} records)", leader.log.high_watermark.saturating_sub(voter.log_end_offset.max(0))));
+        }
+    }
+    let voters = leader.log.current_voters.len();
+    let advice = format!("start each, and stop no other: the quorum needs {} of {voters}", leader.majority());
+    check.list(Status::Problem, "voterSilent", silent, "silent", &advice);
+    check.list(Status::Problem, "voterLagging", lagging, "behind", "wait; if the lag stays, check the voter's disk and network");
+    check.summary = format!("node {} leads, {} up to date", leader.log.leader_id, counted(voters, "voter"));
+    check
+}
+
+/// Checks the partitions. Each is counted once, under its most severe problem.
+fn partitions(facts: &Snapshot) -> Check {
+    let mut check = Check::new("partitions");
+    check.skip(facts.unlisted_topics.as_ref());
+    let [mut offline, mut below, mut under] = ["partition"; 3].map(Items::of);
+    // The brokers whose replicas are missing, for each of the three lists.
+    let mut missing: [BTreeSet<i32>; 3] = Default::default();
+    let (mut total, mut moving) = (0, 0);
+    for (topic, partition) in facts.partitions() {
+        let adding = facts.adding.as_ref().ok().and_then(|adding| adding.get(&topic.name)?.get(&partition.partition_index));
+        let is_missing = |id: &i32| !facts.in_sync(partition).any(|it| it == *id) && !adding.is_some_and(|adding| adding.contains(id));
+        let needed = topic.needed(partition);
+        total += 1;
+        moving += usize::from(adding.is_some());
+        let (items, brokers) = if !facts.answers(partition.leader_id) {
+            (&mut offline, &mut missing[0])
+        } else if needed.is_ok_and(|needed| facts.in_sync(partition).count() < needed) {
+            (&mut below, &mut missing[1])
+        } else if partition.replica_nodes.iter().any(is_missing) {
+            check.skip(needed.err());
+            check.skip(facts.adding.as_ref().err());
+            (&mut under, &mut missing[2])
+        } else {
+            continue;
+        };
+        items.add(format_args!("{}-{}", topic.name, partition.partition_index));
+        brokers.extend(partition.replica_nodes.iter().copied().filter(is_missing));
+    }
+    let [of_offline, of_below, of_under] = missing.map(|ids| brokers(&ids));
+    let advice = format!("nobody can read or write them; bring back {of_offline}");
+    check.list(Status::Problem, "offline", offline, "offline", &advice);
+    let advice = format!("writes with acks=all fail until replicas on {of_below} catch up");
+    check.list(Status::Problem, "underMinIsr", below, "below min.insync.replicas", &advice);
+    let advice = format!("stop no other broker until the replicas on {of_under} catch up");
+    check.list(Status::Problem, "underReplicated", under, "under-replicated", &advice);
+    let moves = if moving > 0 { format!(", {moving} being moved") } else { String::new() };
+    check.summary = format!("{} in sync{moves}", counted(total, "partition"));
+    check
+}
+
+/// Returns "broker 1" or "brokers 1, 2, 3 and 4 more".
+fn brokers(ids: &BTreeSet<i32>) -> String {
+    let mut items = Items::of("broker");
+    for id in ids {
+        items.add(format_args!("{id}"));
+    }
+    match ids.len() {
+        0 => "their leaders".to_owned(),
+        1 => format!("broker {items}"),
+        _ => format!("brokers {items}"),
+    }
+}
+
+/// Returns why a check that needs every broker is incomplete, if one did not respond.
+fn absent(facts: &Snapshot) -> Option<DataGap> {
+    let mut ids = BTreeSet::new();
+    ids.extend(facts.brokers.keys().copied().filter(|id| !facts.answers(*id)));
+    (!ids.is_empty()).then(|| DataGap::transient(format!("{} cannot be asked", brokers(&ids))))
+}
+
+fn disks(facts: &Snapshot) -> Check {
+    let mut check = Check::new("disks");
+    let [mut offline, mut stalled, mut full, mut nearly_full] = ["disk"; 4].map(Items::of);
+    let (mut total, mut fullest) = (0, 0);
+    for (id, broker) in &facts.brokers {
+        let Broker::Running { disks, .. } = broker else { continue };
+        check.skip(disks.as_ref().err());
+        for disk in disks.iter().flatten() {
+            total += 1;
+            if disk.is_offline {
+                offline.add(format_args!("{} of broker {id}", disk.path));
+            } else if facts.damage.get(id).is_some_and(|report| report.stalled.contains(&disk.path)) {
+                stalled.add(format_args!("{} of broker {id}", disk.path));
+            } else if disk.total_bytes <= 0 || disk.usable_bytes < 0 {
+                check.skip(Some(&DataGap::permanent("a broker does not tell its free space, as in Kafka before 3.3")));
+            } else {
+                let percent = i128::from(disk.total_bytes - disk.usable_bytes) * 100 / i128::from(disk.total_bytes);
+                fullest = percent.max(fullest);
+                if percent >= NEARLY_FULL_PERCENT {
+                    let items = if disk.usable_bytes < FULL_BELOW_BYTES { &mut full } else { &mut nearly_full };
+                    let free = HumanBytes(disk.usable_bytes.unsigned_abs());
+                    items.add(format_args!("{} of broker {id} ({percent} %, {free} free)", disk.path));
+                }
+            }
+        }
+    }
+    check.list(Status::Problem, "diskOffline", offline, "offline", "repair or replace each, and restart its broker");
+    check.list(
+        Status::Problem,
+        "diskStalled",
+        stalled,
+        "not answering",
+        "look at each disk; it goes offline after log.dir.hang.timeout.ms",
+    );
+    for (id, damage) in &facts.damage {
+        for of_log in damage.damaged.chunk_by(|a, b| a.partition == b.partition) {
+            let (first, more) = (&of_log[0], of_log.len() - 1);
+            let more = if more > 0 { format!(", and {} more in this log", counted(more, "range")) } else { String::new() };
+            let advice = first.advice.as_deref().unwrap_or("wait: the broker is repairing it from another replica");
+            check.fail("logDamaged", format!("{} on broker {id}: {}{more}", first.partition, first.description), advice);
+        }
+    }
+    for (id, damage) in facts.damage.iter().filter(|(_, damage)| damage.damaged.is_empty()) {
+        if let Some(latest) = &damage.latest {
+            let counts = format!("{} found and {} repaired since its start", damage.found, damage.repaired);
+            let advice = "test that disk; 'ottla cluster scrub' looks for more damage";
+            check.warn("damageFound", format!("broker {id} has met damage within a day ({counts}): {latest}"), advice);
+        }
+    }
+    let advice = "add space, lower retention or move replicas; 'kafka-log-dirs --describe' shows what takes the space";
+    check.list(Status::Problem, "diskFull", full, "full", advice);
+    check.list(Status::Warning, "diskNearlyFull", nearly_full, "nearly full", advice);
+    check.skip(absent(facts).as_ref());
+    check.summary = format!("{} online, the fullest at {fullest} %", counted(total, "disk"));
+    check
+}
+
+fn certificates(facts: &Snapshot) -> Check {
+    let mut check = Check::new("certificates");
+    let [mut expired, mut expiring] = ["certificate"; 2].map(Items::of);
+    // Certificate owners by (expiry, subject). Brokers may share a certificate or a CA.
+    let mut owners: BTreeMap<(i64, &str), String> = BTreeMap::new();
+    let mut has_tls = false;
+    for (id, broker) in &facts.brokers {
+        match broker {
+            Broker::Unreachable(cause) if cause.has_expired => expired.add(format_args!("at broker {id} ({})", cause.reason)),
+            Broker::Running { certificates: Some(certificates), .. } => {
+                has_tls = true;
+                check.skip(certificates.as_ref().err());
+                for it in certificates.iter().flatten() {
+                    let owner = if it.store == "peer" { format!("of broker {id}") } else { format!("in this client's {}", it.store) };
+                    owners.entry((it.not_after_ms, it.subject.as_str())).or_insert(owner);
+                }
+            }
+            _ => {}
+        }
+    }
+    if !has_tls && expired.count == 0 {
+        return Check { applies: false, summary: "not checked, because this listener has no TLS".to_owned(), ..check };
+    }
+    for ((end_ms, subject), owner) in &owners {
+        if *end_ms < facts.now_ms + EXPIRES_SOON_DAYS * DAY_MS {
+            let items = if *end_ms < facts.now_ms { &mut expired } else { &mut expiring };
+            items.add(format_args!("{subject} {owner} ({})", utc_text(*end_ms)));
+        }
+    }
+    check.list(Status::Problem, "certificateExpired", expired, "expired", RENEW);
+    check.list(Status::Warning, "certificateExpiring", expiring, &format!("expiring within {EXPIRES_SOON_DAYS} days"), RENEW);
+    check.skip(absent(facts).as_ref());
+    if let Some((end_ms, _)) = owners.keys().next() {
+        check.summary = format!("the first on this listener expires in {} days", end_ms.saturating_sub(facts.now_ms) / DAY_MS);
+    }
+    check
+}
+
+fn transactions(facts: &Snapshot) -> Check {
+    let mut check = Check::new("transactions");
+    let mut hanging = Items::of("transaction");
+    for partition in &facts.hanging {
+        hanging.add(format_args!("{partition}"));
+    }
+    let advice = "read_committed consumers are stuck there; run 'kafka-transactions find-hanging', then 'abort'";
+    check.list(Status::Problem, "transactionHanging", hanging, "hanging", advice);
+    check.skip(facts.unlisted_topics.as_ref());
+    check.skip(facts.unlisted_hanging.as_ref());
+    check.summary = "none hangs".to_owned();
+    check
+}
+
+fn internal_topics(facts: &Snapshot) -> Check {
+    let mut check = Check::new("internal topics");
+    let wanted = facts.brokers.len().min(INTERNAL_REPLICAS);
+    let (mut total, mut few) = (0, Items::of("topic"));
+    for topic in facts
+        .topics
+        .iter()
+        .filter(|topic| topic_name::is_internal(&topic.name) || [METADATA_TOPIC, OWNER_TOPIC].contains(&topic.name.as_str()))
+    {
+        total += 1;
+        if let Some(least) = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().filter(|least| *least < wanted) {
+            few.add(format_args!("{} ({least})", topic.name));
+        }
+    }
+    let advice = format!("add replicas with 'kafka-reassign-partitions --topic NAME --replication-factor {wanted} --execute'");
+    check.list(Status::Warning, "tooFewReplicas", few, &format!("with fewer than {wanted} replicas"), &advice);
+    check.skip(facts.unlisted_topics.as_ref());
+    check.summary = match total {
+        0 => "none exists yet".to_owned(),
+        _ => format!("{} with at least {}", counted(total, "topic"), counted(wanted, "replica")),
+    };
+    check
+}

@@ -1,0 +1,72 @@
+//! Answers `ottla complete KIND LINE`, which the scripts of earlier releases call. They know the
+//! flags themselves, and expect whole values, one on each line.
+
+use std::io::Write;
+
+use ottla_admin_tools::configs;
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
+use ottla_wire::internal::SharedSort;
+
+use super::answer::{Completion, Offers};
+use super::cache::can_be_offered;
+use super::call::Call;
+use super::cluster::Names;
+use super::kinds::{self, Kind, Pairs};
+use super::line::{Line, Shell};
+use super::offers::{self, SCHEMA_FILES};
+use crate::OwnCommand;
+
+pub(super) fn run(session: &mut Session, own: &[OwnCommand], kind: &str, line: &str) -> anyhow::Result<Exit> {
+    let line = Line::parse(line, Shell::Bash, session.variables());
+    let (program, words) = line.words.split_first().map_or(("", &[][..]), |(program, words)| (program.as_str(), words));
+    let call = match crate::by_program_name(&program.into()) {
+        Some(tool) => Call::of_tool(session, tool, words),
+        // The script for zsh leaves out the word `ottla`.
+        None => (Call::read(session, own, &line.words).or_else(|| Call::read(session, own, words)))
+            .unwrap_or_else(|| Call::of_tool(session, &configs::TOOL, words)),
+    };
+    let value = line.last.split_once('=').filter(|(flag, _)| flag.starts_with('-')).map_or(line.last.as_str(), |(_, value)| value);
+    let mut arg = None;
+    let of_values = match kind {
+        "profile-operands" | "schemas-operands" => {
+            arg = call.command.get_positionals().next();
+            call.next_operand.map_or(Kind::Free, |(kind, _)| kind)
+        }
+        "configs" => Kind::ConfigNames,
+        "new-configs" | "topic-configs" => Kind::Pairs(Pairs::Entity),
+        "formatter-properties" => Kind::Pairs(Pairs::Formatter),
+        "reader-properties" => Kind::Pairs(Pairs::Reader),
+        "profiles" => Kind::Profiles,
+        "subjects" => Kind::Subjects,
+        "entities" => Kind::Entities,
+        "groups" => Kind::Cluster(Names::Groups(kinds::groups(&call.program))),
+        other => kinds::of_entities(other).map_or(Kind::Free, Kind::Cluster),
+    };
+    let is_list = matches!(kind, "topics" | "configs" | "new-configs");
+    let find = if is_list { offers::in_list } else { offers::of_kind };
+    let Some(Completion { typed, offers }) = find(session, &call, of_values, arg, value) else { return Ok(Exit::FAILURE) };
+    let names = match offers {
+        Offers::Names(offers) => offers.into_iter().map(|offer| offer.text).collect(),
+        Offers::Files | Offers::Folders => schema_files(typed),
+    };
+    for name in names.iter().filter(|name| can_be_offered(name)) {
+        writeln!(session.out, "{}{name}", &value[..value.len() - typed.len()])?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Returns the folders and schema files that begin with `typed`. A folder comes with its contents,
+/// because these scripts would end the word after a single match.
+fn schema_files(typed: &str) -> Vec<String> {
+    let entries = |typed: &str| offers::paths(typed, SCHEMA_FILES).into_iter().map(|offer| offer.text);
+    let mut paths: Vec<String> = entries(typed).filter(|path| path.starts_with(typed)).collect();
+    if let [folder] = &paths[..]
+        && folder.ends_with('/')
+    {
+        let contents: Vec<String> = entries(folder).collect();
+        paths.extend(contents);
+    }
+    paths.shared_sort();
+    paths
+}

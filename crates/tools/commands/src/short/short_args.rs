@@ -1,0 +1,107 @@
+//! A short command's arguments while they are translated into the flags of a Kafka tool.
+
+use std::collections::VecDeque;
+
+use ottla_cli::exit::Usage;
+use ottla_wire::common::topic_name;
+
+/// The operands that are not translated yet, and the flags so far.
+pub(super) struct ShortArgs {
+    operands: VecDeque<String>,
+    /// Each flag by its long name, with its value.
+    flags: Vec<(String, Option<String>)>,
+}
+
+impl ShortArgs {
+    /// `flags` are `--name` and `--name=value`.
+    pub(super) fn new(operands: &[String], flags: &[String]) -> ShortArgs {
+        let split = |word: &String| {
+            let word = word.trim_start_matches('-');
+            word.split_once('=').map_or((word.to_owned(), None), |(name, value)| (name.to_owned(), Some(value.to_owned())))
+        };
+        ShortArgs { operands: operands.iter().cloned().collect(), flags: flags.iter().map(split).collect() }
+    }
+
+    /// Returns the flags as `--name` and `--name=value`, or an error if an operand is left.
+    pub(super) fn into_words(self) -> Result<Vec<String>, Usage> {
+        self.end("quote values that contain spaces")?;
+        let word = |(name, value): (String, Option<String>)| value.map_or_else(|| format!("--{name}"), |value| format!("--{name}={value}"));
+        Ok(self.flags.into_iter().map(word).collect())
+    }
+
+    /// Returns an error with this advice if an operand is left.
+    pub(super) fn end(&self, advice: &str) -> Result<(), Usage> {
+        let Some(word) = self.operands.front() else { return Ok(()) };
+        // The word may be the end of a password.
+        let word = ottla_cli::secret_text::hide(word);
+        Err(Usage(format!("unexpected argument '{word}'; {advice}")))
+    }
+
+    pub(super) fn peek(&self) -> Option<&str> {
+        self.operands.front().map(String::as_str)
+    }
+
+    /// Takes the next operand. `what` is its name in the usage.
+    pub(super) fn operand(&mut self, what: &str) -> Result<String, Usage> {
+        match self.operands.pop_front() {
+            Some(word) if word.trim().is_empty() => Err(Usage(format!("{what} is empty; is a variable unset?"))),
+            Some(word) => Ok(word),
+            None => Err(Usage(format!("{what} is missing"))),
+        }
+    }
+
+    pub(super) fn operands(&mut self, what: &str) -> Result<Vec<String>, Usage> {
+        (0..self.operands.len()).map(|_| self.operand(what)).collect()
+    }
+
+    /// Turns all operands that are left into values of a flag.
+    pub(super) fn operands_to(&mut self, flag: &str, what: &str) -> Result<(), Usage> {
+        self.operands(what)?.into_iter().for_each(|value| self.add(flag, value));
+        Ok(())
+    }
+
+    /// Returns an error about the operand `what` unless one of these flags stands for it.
+    pub(super) fn require(&self, flags: &[&str], what: &str) -> Result<(), Usage> {
+        if self.has_any(flags) { Ok(()) } else { Err(Usage(format!("{what} is missing"))) }
+    }
+
+    pub(super) fn has(&self, flag: &str) -> bool {
+        self.flags.iter().any(|(name, _)| name == flag)
+    }
+
+    pub(super) fn has_any(&self, flags: &[&str]) -> bool {
+        flags.iter().any(|flag| self.has(flag))
+    }
+
+    pub(super) fn values(&self, flag: &str) -> Vec<&str> {
+        self.flags.iter().filter(|(name, _)| name == flag).filter_map(|(_, value)| value.as_deref()).collect()
+    }
+
+    /// Removes a flag, and returns its values. A flag without a value has an empty one.
+    pub(super) fn take(&mut self, flag: &str) -> Vec<String> {
+        self.flags.extract_if(.., |(name, _)| name == flag).map(|(_, value)| value.unwrap_or_default()).collect()
+    }
+
+    pub(super) fn add(&mut self, flag: &str, value: impl Into<String>) {
+        self.flags.push((flag.to_owned(), Some(value.into())));
+    }
+
+    /// Adds a flag without a value.
+    pub(super) fn set(&mut self, flag: &str) {
+        self.flags.push((flag.to_owned(), None));
+    }
+
+    /// Returns an error if a value of `--topic` cannot be the name of a topic. `for_patterns` is the
+    /// command line that takes a pattern, if there is one.
+    pub(super) fn check_topics(&self, for_patterns: Option<&str>) -> Result<(), Usage> {
+        let Some(topic) = self.values("topic").into_iter().find(|topic| topic_name::validate(topic).is_err()) else { return Ok(()) };
+        let advice = match for_patterns {
+            _ if topic.contains(',') && topic.split(',').all(|part| topic_name::validate(part).is_ok()) => {
+                "separate names with spaces".to_owned()
+            }
+            Some(line) if topic.contains(['*', '+', '?', '|', '[', '\\']) => format!("for a pattern use '{line} REGEX'"),
+            _ => "a name has up to 249 letters, digits, '.', '_' and '-'".to_owned(),
+        };
+        Err(Usage(format!("'{}' is not a valid topic name; {advice}", ottla_cli::exit::excerpt(topic))))
+    }
+}

@@ -1,0 +1,33 @@
+//! How keys, values and headers look on a terminal.
+
+use ottla_cli::output::{Tone, paint};
+use ottla_cli::terminal::trusted_bytes;
+
+use crate::readable::{self, Kind, Layout};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TerminalStyle {
+    /// The ANSI escape code for each kind of text. Empty if colours are off.
+    codes: Vec<(Kind, Vec<u8>)>,
+    reset: Vec<u8>,
+}
+
+impl TerminalStyle {
+    pub(super) fn new(has_color: bool) -> TerminalStyle {
+        let code = |kind: Kind| trusted_bytes(format!("\x1b[{}m", kind.color().map_or(1, |color| 30 + color)).as_bytes());
+        let kinds = [Kind::Name, Kind::String, Kind::Number, Kind::Literal, Kind::Hex, Kind::Escape];
+        TerminalStyle { codes: kinds.into_iter().filter(|_| has_color).map(|kind| (kind, code(kind))).collect(), reset: trusted_bytes(b"\x1b[0m") }
+    }
+
+    /// Appends text that is not part of a record.
+    pub(super) fn label(&self, text: &str, out: &mut Vec<u8>) {
+        out.extend_from_slice(paint(text, Tone::Quiet, !self.codes.is_empty()).as_bytes());
+    }
+
+    pub(super) fn write(&self, bytes: &[u8], layout: Layout, out: &mut Vec<u8>) {
+        readable::pieces(bytes, layout, &mut |kind, text| match self.codes.iter().find(|(colored, _)| *colored == kind) {
+            Some((_, code)) => [&code[..], text.as_bytes(), &self.reset[..]].into_iter().for_each(|part| out.extend_from_slice(part)),
+            None => out.extend_from_slice(text.as_bytes()),
+        });
+    }
+}
