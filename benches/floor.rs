@@ -79,7 +79,7 @@ fn send_file(stream: &TcpStream, file: &File, position: &mut u64, len: usize) ->
 /// Unsupported: copying through memory would not be a lower bound.
 #[cfg(not(target_os = "linux"))]
 fn send_file(_: &TcpStream, _: &File, _: &mut u64, _: usize) -> io::Result<usize> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "the floor of a fetch needs the sendfile of Linux"))
+    Err(io::Error::new(io::ErrorKind::Unsupported, "the baseline fetch requires Linux sendfile"))
 }
 
 fn main() -> anyhow::Result<()> {

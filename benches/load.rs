@@ -605,7 +605,7 @@ impl Load<'_> {
         self.make_topic(&mut self.connect()?)?;
         let mut open = (0..consumers).map(|_| self.connect()).collect::<anyhow::Result<Vec<_>>>()?;
         let mut offsets = vec![0; partitions];
-        let request = open.first().context("at least one consumer")?.frame(&fetch_request(&self.topic(), &offsets, 500))?;
+        let request = open.first().context("at least one consumer is required")?.frame(&fetch_request(&self.topic(), &offsets, 500))?;
         writeln!(io::stderr(), "ready")?;
         let start = Instant::now();
         let mut requests = 0u64;
@@ -683,7 +683,7 @@ fn due_times(batch: &[u8]) -> anyhow::Result<Vec<u64>> {
     let mut due = Vec::new();
     for view in ottla::protocol::batch::Batches::new(batch) {
         for record in view?.records() {
-            let value = record?.value.context("a record of this load has a value")?;
+            let value = record?.value.context("a benchmark record has no value")?;
             due.push(u64::from_be_bytes(*value.first_chunk().context("the value lacks its due time")?));
         }
     }

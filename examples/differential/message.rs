@@ -82,7 +82,7 @@ impl Messages {
         Ok(())
     }
 
-    #[allow(clippy::too_many_arguments, reason = "one place in a message is described by as much")]
+    #[allow(clippy::too_many_arguments, reason = "all these arguments are needed to locate a field")]
     fn encode_value(
         &self,
         message: &Message,
@@ -133,7 +133,7 @@ impl Messages {
         let value = self.decode_fields(message, &message.fields, version, &mut reader)?;
         match reader.remaining() {
             0 => Ok(value),
-            left => Err(format!("{left} bytes behind {name} version {version}")),
+            left => Err(format!("{left} trailing bytes after {name} version {version}")),
         }
     }
 
@@ -294,7 +294,7 @@ fn take_len(reader: &mut Reader, compact: bool, width: usize) -> Result<Option<u
         (false, _) => i64::from(reader.i32().map_err(text)?),
     };
     match usize::try_from(len) {
-        Ok(len) if len > reader.remaining() => Err(format!("a length of {len} with {} bytes left", reader.remaining())),
+        Ok(len) if len > reader.remaining() => Err(format!("length {len} exceeds the {} remaining bytes", reader.remaining())),
         Ok(len) => Ok(Some(len)),
         Err(_) => Ok(None),
     }

@@ -98,7 +98,7 @@ impl<'a> Side<'a> {
         }
         let Some(open) = self.connections.get_mut(connection) else { return Err(format!("no connection {connection}")) };
         if open.waiting.is_some() {
-            return Err(format!("an answer on connection {connection} has not been received"));
+            return Err(format!("a response is still pending on connection {connection}"));
         }
         open.waiting = Some((key, version));
         let mut whole = (frame.len() as u32).to_be_bytes().to_vec();

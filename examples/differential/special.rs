@@ -41,7 +41,7 @@ pub(crate) fn bytes(messages: &Messages, value: &Value) -> Result<Bytes, String>
         }
         Some(("batch", given)) => batch(given),
         Some(("batches", given)) => {
-            let parts = given.as_array().ok_or("@batches wants an array")?.iter().map(batch).collect::<Result<Vec<_>, _>>()?;
+            let parts = given.as_array().ok_or("@batches requires an array")?.iter().map(batch).collect::<Result<Vec<_>, _>>()?;
             Ok(parts.concat().into())
         }
         Some((name, given)) => {

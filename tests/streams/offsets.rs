@@ -75,7 +75,7 @@ async fn without_the_groups_offsets_a_program_without_state_starts_over_and_says
     delete_group(&kafka).await;
     kafka.say("b").await;
     let app = running(kafka.streams(copy)).await;
-    assert_says(&warnings(&app), "going on with words-0 at 0. This process had committed words-0 at 1");
+    assert_says(&warnings(&app), "resuming from words-0 at 0. This process had committed words-0 at 1");
     assert_eq!(kafka.texts("out", 3).await, ["a", "a", "b"]);
 }
 

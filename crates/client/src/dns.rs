@@ -20,7 +20,7 @@ pub(super) async fn resolve(host: &str, port: u16, limit: Duration) -> Result<Ve
         Ok(Err(error)) => Err(ConnectError::Resolve(reason(&error))),
         Ok(Ok(found)) => {
             let found: Vec<SocketAddr> = found.collect();
-            if found.is_empty() { Err(ConnectError::Resolve("it has no address".to_owned())) } else { Ok(found) }
+            if found.is_empty() { Err(ConnectError::Resolve("the host name has no address".to_owned())) } else { Ok(found) }
         }
     }
 }

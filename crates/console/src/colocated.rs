@@ -36,7 +36,7 @@ async fn start(context: ServiceContext) -> anyhow::Result<Running> {
     let ServiceContext { bootstrap_servers, listen, security, properties, token, .. } = context.clone();
     let mut keys = Keys(properties);
     if keys.is_empty("read.only") {
-        bail!("ui.read.only is empty, so the console would make changes; it takes true or false");
+        bail!("ui.read.only is empty, which would allow changes; it must be true or false");
     }
     let login = match (keys.text("login").as_deref(), &security) {
         (None | Some("password"), Some(_)) => Login::Password,

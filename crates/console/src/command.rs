@@ -109,7 +109,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
         settings.check("--login with --tls-config FILE", "--no-login").map_err(|error| Usage(error.to_string()))?;
         others.push(settings);
     }
-    let settings = others.pop().context("there is no cluster")?;
+    let settings = others.pop().context("no cluster is configured")?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(settings, others, options.has("until-stdin-ends")));
     runtime.shutdown_background();
@@ -173,7 +173,7 @@ fn read(session: &mut Session, options: &Options, words: Vec<String>) -> anyhow:
     };
     let tls = options.value("tls-config")?.map(|path| connect::properties_file(session, path)).transpose()?;
     if tls.as_ref().is_some_and(Properties::is_empty) {
-        return Err(Usage::new("the file of --tls-config has no properties").into());
+        return Err(Usage::new("the --tls-config file has no properties").into());
     }
     let Profile { name, properties: client, guard, .. } = cluster(session, options)?;
     let entry = Profiles::load(session)?.profiles.remove(&name).unwrap_or_default();

@@ -78,7 +78,7 @@ fn parse(route: &Route, body: &[u8]) -> Result<Value> {
     let body: Value = serde_json::from_slice(body).map_err(|error| Cause::Invalid.because(format!("the request is not JSON: {error}")))?;
     let fields = body.as_object().ok_or_else(|| Cause::Invalid.because("the request is not an object"))?;
     match fields.keys().find(|field| !route.fields().any(|known| known == *field)) {
-        Some(field) => Err(Cause::Invalid.because(format!("this route takes no '{}'", excerpt(field)))),
+        Some(field) => Err(Cause::Invalid.because(format!("this route does not accept the field '{}'", excerpt(field)))),
         None => Ok(body),
     }
 }

@@ -47,7 +47,7 @@ impl Permits {
             let (own, all) = (held.get(taker).copied().unwrap_or(0), held.values().sum::<usize>());
             let most_own = if matches!(taker, PermitOwner::User(..)) { most / 2 } else { *most };
             if own >= most_own || all >= most + if own < GUARANTEED { GUARANTEED * VISITORS } else { 0 } {
-                refusal = Some(format!("too many {what} are running: {all} in all, and {own} of yours"));
+                refusal = Some(format!("too many {what} are running: {all} in total, and {own} of yours"));
             } else {
                 held.insert(taker.clone(), own + 1);
             }

@@ -34,10 +34,10 @@ impl Cause {
             Cause::Denied => ("denied", 403, "Ask an administrator for permission. The Access page shows which ACL applies."),
             Cause::ReadOnly => ("readOnly", 403, "Use a console that was started without --read-only or a read-only profile."),
             Cause::Unreachable => ("unreachable", 502, "Start the brokers, or check their address and advertised.listeners."),
-            Cause::Absent => ("absent", 404, "Name it when you start the console."),
-            Cause::Unsupported => ("unsupported", 501, "It needs a newer version of Kafka."),
+            Cause::Absent => ("absent", 404, "Specify the service when you start the console."),
+            Cause::Unsupported => ("unsupported", 501, "This feature needs a newer version of Kafka."),
             Cause::NotFound => ("notFound", 404, "Check the name. It may have been deleted."),
-            Cause::Limit => ("limit", 429, "Ask for less, or try again later."),
+            Cause::Limit => ("limit", 429, "Request less data, or try again later."),
             Cause::Invalid => ("invalid", 400, "Correct it, and try again."),
             Cause::Failed => ("failed", 409, "Remove the cause, and try again."),
         }

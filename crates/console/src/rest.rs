@@ -119,7 +119,7 @@ impl Rest {
     fn refusal(&self, status: StatusCode, answer: &Value) -> Problem {
         match (status.as_u16(), answer["message"].as_str()) {
             (403, Some(message)) if message.contains(" lacks ") => Cause::Denied.because(message),
-            (401 | 403, _) => Cause::Denied.because(format!("{} does not admit this user", self.name)).advise("ask for a login there"),
+            (401 | 403, _) => Cause::Denied.because(format!("{} does not admit this user", self.name)).advise("ask an administrator for credentials for that service"),
             (404, Some(message)) => Cause::NotFound.because(message),
             (400, Some(message)) => Cause::Invalid.because(message),
             (_, Some(message)) => Cause::Failed.because(message),
@@ -147,7 +147,7 @@ impl Lines {
     /// Returns the next complete lines, or `None` at the end. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         while let Some(frame) = self.body.frame().await {
-            let broken = |_| Cause::Unreachable.because("the service has ended the response early").advise("check that it still runs");
+            let broken = |_| Cause::Unreachable.because("the service closed the response early").advise("check that the service is still running");
             let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
             let before = self.rest.len();
             self.rest.extend_from_slice(&data);

@@ -106,7 +106,7 @@ impl Console {
 }
 
 fn unknown() -> Problem {
-    Cause::NotFound.because("the console has nothing at this path").advise("open its first page")
+    Cause::NotFound.because("the console has nothing at this path").advise("open the console's home page")
 }
 
 /// Adds the headers that every response has.

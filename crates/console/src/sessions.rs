@@ -79,7 +79,7 @@ pub(crate) struct Sessions {
 
 pub(crate) fn random() -> Result<Secret> {
     let mut bytes = [0; 20];
-    getrandom::fill(&mut bytes).map_err(|error| Cause::Failed.because(format!("the system gives no random numbers: {error}")))?;
+    getrandom::fill(&mut bytes).map_err(|error| Cause::Failed.because(format!("failed to get random bytes from the system: {error}")))?;
     Ok(Secret::new(bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()))
 }
 
@@ -154,7 +154,7 @@ impl Sessions {
             if self.settings.login == Login::None || self.token.matches(request.text("token")?.as_bytes()) {
                 return Ok(Arc::clone(own));
             }
-            return Err(Cause::Login.because("this link's token is not valid for this console").advise("open the one that ottla printed at its last start"));
+            return Err(Cause::Login.because("this link's token is not valid for this console").advise("open the link that ottla printed at its last start"));
         }
         let login = Credentials { user: request.name("user")?.to_owned(), password: Secret::new(request.name("password")?) };
         let clients = Clients::log_in(&self.settings, &login).await?;

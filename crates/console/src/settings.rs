@@ -52,7 +52,7 @@ pub(crate) struct Service {
 impl Service {
     pub(crate) fn new(url: &str, trust: Properties, own_login: Option<Credentials>) -> anyhow::Result<Service> {
         if url.contains('@') {
-            bail!("give the login of a service with its flags for user and password, not in its URL");
+            bail!("pass a service's credentials with its user and password flags, not in its URL");
         }
         origin_of(url)?;
         let tls = (!trust.is_empty()).then(|| ClientTls::new(&trust.clone().into_iter().collect())).transpose()?.map(Arc::new);
@@ -97,7 +97,7 @@ impl Settings {
     pub(crate) fn check(&self, login: &str, no_login: &str) -> anyhow::Result<()> {
         let is_safe = self.login == Login::None || (self.login == Login::Password && self.endpoint.tls.is_some());
         if !is_safe && !is_loopback(&self.endpoint.host) {
-            bail!("other machines reach {}; use {login}, or {no_login} to let everybody in", self.endpoint.url());
+            bail!("{} is reachable from other machines; use {login}, or {no_login} to allow anonymous access", self.endpoint.url());
         }
         let services = self.registry.iter().map(|(_, service)| service).chain(&self.connect).chain(&self.sql);
         for service in services.filter(|_| self.login == Login::Password) {
@@ -128,7 +128,7 @@ pub(crate) fn endpoint(listen: &str, tls: Properties) -> anyhow::Result<Endpoint
     let mut keys = Keys(tls);
     keys.0.insert("listeners".to_owned(), format!("{scheme}://{listen}"));
     let mut warnings = Vec::new();
-    let endpoint = listeners::read(&mut keys, "localhost", DEFAULT_PORT, &mut warnings)?.pop().context("there is no port")?;
+    let endpoint = listeners::read(&mut keys, "localhost", DEFAULT_PORT, &mut warnings)?.pop().context("the address has no port")?;
     for warning in warnings {
         tracing::warn!("{warning}");
     }

@@ -151,7 +151,7 @@ impl Candidate {
                 Leader::Pending => {}
                 Leader::This { .. } => info!("this instance, {}, is the leader", self.identity.url()),
                 Leader::Other { url } => info!("the leader is {url}"),
-                Leader::Nobody(reason) => error!("no change is possible: {reason}"),
+                Leader::Nobody(reason) => error!("the registry cannot accept writes: {reason}"),
             }
         }
     }

@@ -83,7 +83,7 @@ impl Instance {
             Some(Leader::Other { url }) => return Err(WriteError::NotLeader(url)),
             Some(_) => return Err(WriteError::UnknownLeader),
             None => {
-                tracing::warn!("a change has failed, because {ELECTING}");
+                tracing::warn!("a write failed because {ELECTING}");
                 return Err(WriteError::UnknownLeader);
             }
         };

@@ -197,7 +197,7 @@ impl Monitored for Registry {
     fn report(&self, failure: Failure) {
         match failure {
             Failure::Accept(error) => warn!("cannot accept a connection: {error}"),
-            Failure::Handshake(address, error) => tracing::info!("the TLS handshake with {address} has failed: {error}"),
+            Failure::Handshake(address, error) => tracing::info!("the TLS handshake with {address} failed: {error}"),
             Failure::Connection(address, error) => debug!("the connection from {address} has ended: {error}"),
             Failure::TooLong(address) | Failure::Evicted(address) => debug!("closed the stalled connection from {address}"),
         }

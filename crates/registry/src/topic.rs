@@ -135,7 +135,7 @@ impl Topic {
                         self.warn_of_deletion(position.start());
                     }
                     if std::mem::take(&mut failures) > 0 {
-                        info!("reading the topic {name} again");
+                        info!("resumed reading the topic {name}");
                         self.progress.send_modify(|progress| progress.fetch_error = None);
                     }
                 }
@@ -233,8 +233,8 @@ async fn check(log: &CompactedTopic) -> anyhow::Result<()> {
     let name = &log.partition.topic;
     if log.partitions != 1 {
         bail!(
-            "the topic {name} has {} partitions, but schemas need the order of a single one; delete the topic if it is empty, or \
-             name another with kafkastore.topic",
+            "the topic {name} has {} partitions, but must have exactly one; delete the topic if it is empty, or set kafkastore.topic \
+             to another",
             log.partitions
         );
     }

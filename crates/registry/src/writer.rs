@@ -75,14 +75,14 @@ impl Writer {
                 self.settled = settled.map(|(term, _)| (term, Instant::now()));
                 Ok(())
             }
-            _ => Err(WriteError::Failed("the topic has changed meanwhile, probably through another instance; try again".to_owned())),
+            _ => Err(WriteError::Failed("the topic was modified concurrently, probably by another instance; try again".to_owned())),
         }
     }
 }
 
 fn timeout_error(topic: &Topic) -> WriteError {
     let fetch_error = topic.progress.borrow().fetch_error.clone();
-    tracing::warn!("a write has timed out{}", fetch_error.map(|fetch_error| format!(": {fetch_error}")).unwrap_or_default());
+    tracing::warn!("a write timed out{}", fetch_error.map(|fetch_error| format!(": {fetch_error}")).unwrap_or_default());
     WriteError::Timeout
 }
 
@@ -104,7 +104,7 @@ async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
             }
         }
         let next = topic.progress.borrow().next_stamp;
-        let exhausted = || WriteError::Failed("the producer epochs of the topic are used up".to_owned());
+        let exhausted = || WriteError::Failed("the topic's producer epochs are exhausted".to_owned());
         stamp = if next == known { EpochSequence { epoch: stamp.epoch.checked_add(1).ok_or_else(exhausted)?, sequence: 0 } } else { next };
     }
 }

@@ -185,7 +185,7 @@ impl Codec for bool {
     fn decode(bytes: &[u8]) -> Result<bool, BoxError> {
         match bytes {
             [byte @ (0 | 1)] => Ok(*byte == 1),
-            _ => Err("a bool is one byte, 0 or 1".into()),
+            _ => Err("an encoded bool must be one byte, 0 or 1".into()),
         }
     }
 }

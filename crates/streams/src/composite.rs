@@ -21,7 +21,7 @@ const NULL: u8 = 1;
 const PRESENT: u8 = 2;
 
 fn foreign() -> BoxError {
-    "these are not the bytes of that tuple or collection; if they are JSON, wrap the type in AsJson".into()
+    "invalid encoding of a tuple or collection; if the data is JSON, wrap the type in AsJson".into()
 }
 
 fn put<T: 'static>(format: &Format<T>, topic: &str, element: &T, out: &mut Vec<u8>) -> Flow {

@@ -50,7 +50,7 @@ pub(crate) struct Unreadable(pub BoxError);
 
 #[cold]
 fn negative(timestamp: i64) -> BoxError {
-    Unreadable(format!("its timestamp {timestamp} is negative").into()).into()
+    Unreadable(format!("record timestamp {timestamp} is negative").into()).into()
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -165,7 +165,7 @@ impl Cx {
         let Some((name, bytes)) = self.settings.host.as_ref().map(|host| host.memory_limit()) else { return Ok(()) };
         let RecordContext { topic, partition, offset, .. } = &self.record;
         let place = format!("the record at offset {offset} of {topic}-{partition}");
-        Err(self.stop(StreamsError::State(format!("the results of {place} take more than {bytes} bytes; make fewer, or raise {name}"))))
+        Err(self.stop(StreamsError::State(format!("the results of {place} take more than {bytes} bytes; emit fewer results, or raise {name}"))))
     }
 
     /// Stops the task if the host has cancelled it partway through a record.
@@ -235,8 +235,8 @@ impl Cx {
         self.warn_once("null key or value", |cx| {
             let RecordContext { topic, partition, offset, .. } = &cx.record;
             format!(
-                "the record at offset {offset} of {topic}-{partition} is dropped, because a key or value is null where it cannot be. \
-                 Further ones are only counted"
+                "the record at offset {offset} of {topic}-{partition} is dropped, because a required key or value is null. Further \
+                 drops are counted but not logged"
             )
         });
         Ok(())
@@ -333,7 +333,7 @@ impl Cx {
         }
         tracing::warn!(
             application = self.description.application_id,
-            "cannot {stage} the record at offset {offset} of {topic}-{partition}, and skips it: {}",
+            "cannot {stage} the record at offset {offset} of {topic}-{partition}; skipping it: {}",
             escape::line(&message)
         );
         if settings.dead_letter_topic.is_some() {

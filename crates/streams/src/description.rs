@@ -72,8 +72,8 @@ impl Subtopology {
     pub(crate) fn check_partitioners(&self) -> Result<(), String> {
         match self.inputs.iter().find(|input| input.partitioner.as_ref() != self.partitioner()) {
             Some(other) if !self.stores.is_empty() => Err(format!(
-                "{} and {} meet in a join or a store, but have different partitioners; give both clones of one, with \
-                 Topic::partitioner or repartition_by, or send both through repartition",
+                "{} and {} share a join or a store, but have different partitioners; use clones of the same partitioner, with \
+                 Topic::partitioner or repartition_by, or repartition both",
                 self.inputs[0].name, other.name
             )),
             _ => Ok(()),

@@ -216,7 +216,7 @@ impl TestDriver {
         self.guarded(|driver| driver.subscribe(topic))?;
         let partitions = self.partitions_in(topic);
         let Some(ignored) = self.input(topic).map(|input| input.shape.size_bytes()) else {
-            return Err(StreamsError::Topology(format!("it does not read the topic {topic}")));
+            return Err(StreamsError::Topology(format!("the topology does not read the topic {topic}")));
         };
         let by_key = record.key.as_ref().map_or(0, |key| partition_for_key(&key[..key.len().saturating_sub(ignored)], partitions));
         let partition = *record.partition.get_or_insert(by_key);

@@ -122,7 +122,7 @@ impl<T: 'static> Format<T> {
         };
         let read = move |topic: &str, bytes: Option<&[u8]>| {
             let Some(bytes) = bytes else { return Ok(None) };
-            let short = || format!("{} bytes are too few for a windowed key", bytes.len());
+            let short = || format!("windowed key is too short: {} bytes", bytes.len());
             let (rest, start) = bytes.split_last_chunk().ok_or_else(short)?;
             let start = i64::from_be_bytes(*start);
             let (rest, end) = match shape {

@@ -17,7 +17,8 @@ pub(crate) struct Fields<'a>(pub &'a [u8]);
 
 pub(crate) fn malformed() -> StreamsError {
     StreamsError::State(
-        "the bytes of a store or an internal topic do not fit its operator; if the topology has changed, reset the application".into(),
+        "the data in a store or an internal topic does not match its operator's format; if the topology has changed, reset the \
+         application".into(),
     )
 }
 

@@ -94,9 +94,9 @@ impl Description {
     pub(crate) fn check_chosen(&self, topic: &str) -> Result<(), String> {
         topic_name::validate(topic).map_err(|cause| escape::line(&cause).to_string())?;
         if self.is_internal(topic) {
-            Err(format!("it has chosen the internal topic {topic}"))
+            Err(format!("cannot route a record to the internal topic {topic}"))
         } else if self.is_matched(topic) {
-            Err(format!("it has chosen the topic {topic}, which a pattern of the application reads; narrow the pattern"))
+            Err(format!("cannot route a record to the topic {topic}, which a pattern of the application reads; narrow the pattern"))
         } else {
             Ok(())
         }

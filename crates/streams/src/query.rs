@@ -91,7 +91,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
     pub fn range(&self, keys: impl RangeBounds<K>) -> Result<Entries<K, V>, StreamsError> {
         let versioned = self.kind() == StoreKind::Versioned;
         if !versioned && self.kind() != StoreKind::KeyValue {
-            return Err(self.wrong_kind("is not a table of keys and values; for windows use windows or all_windows"));
+            return Err(self.wrong_kind("is not a key-value store; for a window store use windows or all_windows"));
         }
         let bytes = |key: &K| self.key_bytes(key).map(Option::unwrap_or_default);
         let scan_ranges = self.key.order.scan_ranges(encoded(keys.start_bound(), bytes)?, encoded(keys.end_bound(), bytes)?, versioned);

@@ -237,7 +237,7 @@ impl Task {
         let suggested_fix = if !kind.expires() {
             "Set its cleanup.policy to compact"
         } else if newest >= 0 && (self.cx.stream_time.max(newest) - retention_ms).max(0) < now_ms - kept_ms {
-            "Its windows are that old: raise windowstore.changelog.additional.retention.ms"
+            "The store's windows outlive that retention: raise windowstore.changelog.additional.retention.ms"
         } else {
             return false;
         };

@@ -219,7 +219,7 @@ impl Builder {
             } else if global || self.inputs[at].global {
                 self.refuse(format!("{} fills a global table, so nothing else can read it", topic.name));
             } else if topic.partitioner != self.inputs[at].topic.partitioner {
-                self.refuse(format!("{} is read with different partitioners; give each reading a clone of one", topic.name));
+                self.refuse(format!("{} is read with different partitioners; use clones of the same partitioner", topic.name));
             }
             return at;
         }

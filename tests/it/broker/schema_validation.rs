@@ -153,7 +153,7 @@ async fn a_copy_that_is_refused_says_what_to_do() {
     let copy = call(&format!("ottla copy --bootstrap-server {} plain checked", cluster.broker.address));
     let output = copy.variable("XDG_STATE_HOME", &state.path().display().to_string()).output().await;
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("turn its schema validation off for the copy"), "{said}");
+    assert!(said.contains("disable the target's schema validation for the copy"), "{said}");
 }
 
 #[test]

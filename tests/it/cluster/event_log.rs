@@ -67,7 +67,7 @@ async fn the_logs_explain_a_series_of_failures() {
 
     cluster_tool(&cluster, "kafka-configs", "--alter --entity-type brokers --entity-default --add-config num.replica.fetchers=2");
     logged(&cluster, ALL, &["set the config num.replica.fetchers of all brokers to 2"]);
-    logged(&cluster, &[1], &["WARN", "num.replica.fetchers=2 counts only after a restart"]);
+    logged(&cluster, &[1], &["WARN", "num.replica.fetchers=2 takes effect only after a restart"]);
     cluster_tool(
         &cluster,
         "kafka-configs",
@@ -87,7 +87,7 @@ async fn the_logs_explain_a_series_of_failures() {
     cluster.nodes[paused as usize - 1].process = Some(process);
     logged(&cluster, &[paused], &["WARN", "this node was paused for at least"]);
     logged(&cluster, &[paused], &["the controller has fenced this broker"]);
-    logged(&cluster, ALL, &["expanded the ISR of", "reported who keeps up"]);
+    logged(&cluster, ALL, &["expanded the ISR of", "requested an ISR change"]);
     cluster.whole("t").await;
 
     let killed = active_controller(&cluster);

@@ -176,7 +176,7 @@ async fn credential_commands_cannot_be_set_remotely() {
     let login = |command: &str| format!("{providers}\nsasl.mechanism=PLAIN\nsasl.username=alice\nsasl.password.command={command}");
     let properties = node.properties("SASL_SSL", &login(&format!("${{f:{stored}:command}}")));
     let built = ClientConfig::builder(ClientKind::Admin).file(ottla::common::properties::parse(&properties).expect("properties")).build();
-    assert!(built.expect_err("refused").to_string().contains("a config provider cannot choose what runs"));
+    assert!(built.expect_err("refused").to_string().contains("commands cannot come from a config provider"));
     assert_eq!(script.runs(), 0);
     // The variables of a shell are not references.
     succeeds(node.tool("SASL_SSL", &login("sh -c 'echo ${WORD}'"), "kafka-topics --list").variable("WORD", "s3cret-a")).await;

@@ -215,7 +215,7 @@ fn only_the_first_message_of_a_login_has_a_short_time_limit() {
 #[test]
 fn scram_accepts_gs2_flag_y_and_checks_the_repeated_header() {
     let node = Secured::start("");
-    for (header, binding, reason) in [("y,,", "eSws", "unknown user \"eve\""), ("n,,", "eSws", "did not repeat the header")] {
+    for (header, binding, reason) in [("y,,", "eSws", "unknown user \"eve\""), ("n,,", "eSws", "did not repeat the GS2 header")] {
         let mut connection = Connection::to(node.address("SASL_PLAINTEXT"));
         assert_eq!(handshake(&mut connection, "SCRAM-SHA-256", 1), ErrorCode::None);
         let mut say =

@@ -140,7 +140,7 @@ async fn a_failed_credential_source_never_falls_back_to_another_identity() {
         ("awsProfileName=sso", KEYS, "credential_process = aws configure export-credentials --format process --profile sso"),
         ("awsProfileName=instance", KEYS, "the credential_source \"Ec2InstanceMetadata\" is not supported"),
         ("awsProfileName=mfa", KEYS, "mfa_serial is not supported"),
-        ("awsProfileName=circle", KEYS, "leads in a circle"),
+        ("awsProfileName=circle", KEYS, "forms a cycle"),
         ("awsProfileName=work awsRoleArn=r", KEYS, "name two identities"),
         ("awsProfileName=work awsAddDefaultProviders=true", KEYS, "falls back to another identity"),
         ("awsRoleSessionName=s", KEYS, "awsRoleSessionName needs awsRoleArn"),
@@ -152,7 +152,7 @@ async fn a_failed_credential_source_never_falls_back_to_another_identity() {
         ("", &[("AWS_SHARED_CREDENTIALS_FILE", &pasted)], "its keys are written for a shell"),
         ("", &[("AWS_SHARED_CREDENTIALS_FILE", none)], "there are no AWS credentials"),
         ("", &[("AWS_SHARED_CREDENTIALS_FILE", none), ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "x")], "the container role of"),
-        ("", &[("AWS_CONFIG_FILE", none)], "has no region of AWS: set AWS_REGION"),
+        ("", &[("AWS_CONFIG_FILE", none)], "contains no AWS region: set AWS_REGION"),
     ];
     for (options, variables, said) in cases {
         fails(user.list(IAM, options, variables), said).await;

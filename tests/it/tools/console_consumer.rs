@@ -223,7 +223,7 @@ async fn read_errors_are_reported_and_nothing_is_created() {
          ! kafka-console-consumer: topic 'oders' does not exist; did you mean 'orders'?\n\
          exit code 1\n\
          $ kafka-console-consumer --topic orders --partition 4 --offset earliest\n\
-         ! kafka-console-consumer: topic 'orders' has no partition 4; they are counted from 0\n\
+         ! kafka-console-consumer: topic 'orders' has no partition 4; partitions are numbered from 0\n\
          exit code 1\n\
          $ kafka-console-consumer --topic orders --offset 3\n\
          ! kafka-console-consumer: The partition is required when offset is specified.\n\
@@ -250,7 +250,7 @@ async fn read_errors_are_reported_and_nothing_is_created() {
          ! Try 'kafka-console-consumer --help' for the options.\n\
          exit code 1\n\
          $ kafka-console-consumer --topic orders|payments\n\
-         ! kafka-console-consumer: 'orders|payments' is not the name of a topic; for several write orders,payments\n\
+         ! kafka-console-consumer: 'orders|payments' is not a valid topic name; for several write orders,payments\n\
          exit code 1\n\
          $ kafka-console-consumer --include *\n\
          ! kafka-console-consumer: '*' is not a valid regular expression; for all topics write '.*'\n\

@@ -31,7 +31,7 @@ async fn a_template_keeps_nulls_with_a_marker() {
     assert_eq!(done(print("%K,%S,%h\\n")).await, "1,-1,n=NULL\n-1,0,n=NULL\n");
     assert_eq!(done(print("%k:%s:%h\\n --formatter-property null.literal=-")).await, lines);
     let said = at(&broker, "kafka-console-consumer --topic t --from-beginning --exit-at-end --format %s\\n").transcript().await;
-    assert!(said.contains("a deletion is printed like an empty value"), "{said}");
+    assert!(said.contains("a tombstone is printed like an empty value"), "{said}");
 }
 
 #[tokio::test]

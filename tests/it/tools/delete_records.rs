@@ -71,7 +71,7 @@ async fn a_mistake_in_one_partition_deletes_nothing() {
     assert_eq!(
         transcript.replace(&file.display().to_string(), "FILE"),
         "$ kafka-delete-records --offset-json-file FILE\n\
-         ! kafka-delete-records: topic 't' has no partition 1; the last one is 0\n\
+         ! kafka-delete-records: topic 't' has no partition 1; the last partition is 0\n\
          ! kafka-delete-records: topic 'T' does not exist; did you mean 't'?\n\
          ! kafka-delete-records: topic 'log' is compacted, so its records cannot be deleted; first set cleanup.policy=compact,delete, \
          which also enables retention\n\

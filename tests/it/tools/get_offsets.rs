@@ -70,7 +70,7 @@ async fn missing_items_are_reported_and_the_rest_is_shown() {
          exit code 1\n\
          $ kafka-get-offsets --topic orders --partitions 0,7\n\
          orders:0:0\n\
-         ! kafka-get-offsets: topic 'orders' has no partition 7; the last one is 0\n\
+         ! kafka-get-offsets: topic 'orders' has no partition 7; the last partition is 0\n\
          exit code 1\n\
          $ kafka-get-offsets --topic-partitions orders:x\n\
          ! kafka-get-offsets: --topic-partitions: 'orders:x' is not TOPIC:PARTITION, as in orders:0, orders:0-3 or orders\n\

@@ -135,7 +135,7 @@ async fn a_key_is_looked_for_in_its_partition() {
     connection.produce("numbers", 0, batch(&[(&b"k"[..], &number[..])]), -1);
     let selected = format!("{ALL} --topic numbers --value-deserializer long --filter-value ^17 --select .+1");
     assert_eq!(done(at(&broker, &selected)).await, "18\n");
-    refused(search("--key x --key-deserializer long"), "is not something that LongDeserializer prints").await;
+    refused(search("--key x --key-deserializer long"), "is not a valid value for LongDeserializer").await;
     // `--key` was an abbreviation of `--key-deserializer` first.
     assert!(done(search("--key long --skip-message-on-error --format %k;")).await == "17;");
     refused(search("--key com.example.KeyDeserializer"), "unknown deserializer").await;

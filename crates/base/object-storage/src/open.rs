@@ -92,7 +92,7 @@ fn of_class(class: &str, settings: &mut Settings) -> Result<Bucket> {
     }
     let Some(provider) = PROVIDERS.iter().find(|provider| provider.class == name) else {
         let known = "s3.S3Storage, gcs.GcsStorage, azure.AzureBlobStorage or filesystem.FileSystemStorage";
-        return Err(settings.wrong("backend.class", &format!("ottla does not have {}; use {PACKAGE}{known}", excerpt(class))));
+        return Err(settings.wrong("backend.class", &format!("ottla does not support {}; use {PACKAGE}{known}", excerpt(class))));
     };
     (provider.open)(settings).map(Bucket::over)
 }

@@ -69,7 +69,7 @@ impl Settings {
     }
 
     pub(crate) fn required(&mut self, key: &str) -> Result<String> {
-        self.text(key).ok_or_else(|| self.wrong(key, "it must be set"))
+        self.text(key).ok_or_else(|| self.wrong(key, "a value is required"))
     }
 
     /// Reads two settings that belong together.

@@ -37,7 +37,7 @@ impl Upload {
     }
 
     async fn step(&mut self, data: Option<Bytes>) -> Result<()> {
-        let writer = std::mem::replace(&mut self.writer, Err(unavailable("an earlier write has not succeeded")));
+        let writer = std::mem::replace(&mut self.writer, Err(unavailable("an earlier write of this upload failed")));
         let mut writer = writer.map_err(|error| error.about("write", &self.url))?;
         let result = match data {
             Some(data) => writer.write(data).await,

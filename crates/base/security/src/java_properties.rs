@@ -120,7 +120,7 @@ pub(crate) fn check_for_tls() -> Result<(), SettingError> {
         return Ok(());
     }
     let names = refused.join(", ");
-    Err(SettingError(format!("ottla does not support {names}, which may decide who is trusted: remove it, and use the ssl.* properties")))
+    Err(SettingError(format!("ottla does not support {names}, which may affect TLS trust: remove it, and use the ssl.* properties")))
 }
 
 /// Checks that the system property `list` allows the value of `key`.

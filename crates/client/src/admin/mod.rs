@@ -434,7 +434,7 @@ fn per_item<K: Ord, T>(items: impl IntoIterator<Item = K>, outcome: Result<Resul
     }
 }
 
-const MISSING_FROM_RESPONSE: &str = "The broker's answer does not mention this item.";
+const MISSING_FROM_RESPONSE: &str = "The broker's response does not include this item.";
 
 /// Returns the milliseconds for a `timeout_ms` field, which has 32 bits.
 fn wire_millis(duration: std::time::Duration) -> i32 {

@@ -83,7 +83,7 @@ impl Admin {
             ApiError::check(response.error_code, response.error_message)?;
             let odd = |what: &str| ClientError::Api(ApiError::new(ErrorCode::UnknownServerError, Some(what.to_owned())));
             let mut partitions = response.topics.into_iter().filter(|it| it.topic_name == METADATA_TOPIC).flat_map(|it| it.partitions);
-            let partition = partitions.next().ok_or_else(|| odd("the answer does not describe the metadata log"))?;
+            let partition = partitions.next().ok_or_else(|| odd("the response does not describe the metadata log"))?;
             ApiError::check(partition.error_code, partition.error_message)?;
             let nodes = response.nodes.into_iter().map(|node| {
                 let listeners = node.listeners.into_iter();

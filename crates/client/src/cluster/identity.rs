@@ -136,7 +136,7 @@ impl Cluster {
             }
             Some(false) => self.rebootstrap(),
             // The other brokers are the only way into the cluster now, so the client keeps them.
-            None => tracing::debug!("the bootstrap servers do not answer for this cluster"),
+            None => tracing::debug!("no bootstrap server responded for this cluster"),
         }
         Err(ConnectError::Io(mismatch))
     }

@@ -27,13 +27,13 @@ pub enum Disconnect {
     ClosedByPeer,
     #[error("does not speak Kafka's protocol")]
     NotKafka,
-    #[error("sent a response of {size} bytes; at most {max} are read")]
+    #[error("sent a response of {size} bytes, which exceeds the limit of {max}")]
     ResponseTooLarge { size: usize, max: usize },
     #[error("{0}")]
     Io(String),
     #[error("a request timed out")]
     RequestTimedOut,
-    #[error("the connection was closed on this side")]
+    #[error("the client closed the connection")]
     ClosedHere,
     #[error(transparent)]
     Authentication(#[from] AuthenticationError),
@@ -201,7 +201,7 @@ pub enum RequestError {
     /// The request needs a field that the common version does not have.
     #[error("the broker speaks {} version {version}, which {}", name(*api), MissingFeature(error))]
     Encode { api: ApiKey, version: i16, error: EncodeError },
-    #[error("{peer} answered {} with something malformed: {error}", name(*api))]
+    #[error("{peer} sent a malformed {} response: {error}", name(*api))]
     Decode { peer: SocketAddr, api: ApiKey, error: DecodeError },
     /// The client's own [`ChangeGuard`](crate::ChangeGuard) kept it from being sent.
     #[error("{reason}")]

@@ -488,7 +488,7 @@ impl Consumer {
         for mut task in tasks.drain(..) {
             if tokio::time::timeout_at(deadline, &mut task).await.is_err() {
                 task.abort();
-                tracing::warn!("the consumer was closed before it had left its group, which waits for it until the session times out");
+                tracing::warn!("the consumer closed before leaving its group; the coordinator will wait for the session timeout");
             }
         }
         self.shared.cluster.close();

@@ -143,7 +143,7 @@ async fn fetch(cluster: &Cluster, topic: &str, wanted: &[Peek], max_bytes: usize
         }
     }
     if peeked.is_empty() {
-        let message = format!("broker {broker} has sent no records for offset {} of partition {}", wanted[0].offset, wanted[0].partition);
+        let message = format!("broker {broker} returned no records for offset {} of partition {}", wanted[0].offset, wanted[0].partition);
         return Err(ApiError::new(ErrorCode::OffsetNotAvailable, Some(message)).into());
     }
     Ok(peeked)

@@ -279,7 +279,7 @@ impl Driver {
                 error.clone()
             }
         };
-        tracing::info!(node, %error, "a broker did not process a request of a share session");
+        tracing::info!(node, %error, "a share session request failed");
         self.back_off(node);
         if error.recovery() == Recovery::RefreshMetadata {
             self.expire_metadata();

@@ -96,7 +96,7 @@ async fn connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Propert
     client.find(&path_of("any", "")).await?;
     let listed = client.get("/connectors").await?;
     if !listed.is_array() {
-        return Err(Failure::new(format!("{} has no list of connectors", client.url)).advise("name a worker of Kafka Connect").into());
+        return Err(Failure::new(format!("{} did not return a connector list", client.url)).advise("pass the URL of a Kafka Connect worker").into());
     }
     let mut names: Vec<String> = items(&listed).iter().map(|name| text(name).to_owned()).collect();
     names.shared_sort();

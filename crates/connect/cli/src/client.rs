@@ -136,7 +136,7 @@ impl Client {
     }
 
     fn is_not_connect(&self, status: StatusCode) -> Failure {
-        Failure::new(format!("{} answers with HTTP {status}, and not as Kafka Connect does", self.url)).advise("check --url")
+        Failure::new(format!("{} returned HTTP {status}, which is not a Kafka Connect response", self.url)).advise("check --url")
     }
 
     /// Sends a request, and retries it if a rebalance prevented it from taking effect.
@@ -194,7 +194,7 @@ impl Client {
         if id == Some(own.as_str()) {
             return Ok(());
         }
-        let message = format!("{} uses the cluster {own}, but these brokers are of {}", self.url, id.unwrap_or("another"));
+        let message = format!("{} uses the cluster {own}, but these brokers belong to {}", self.url, id.unwrap_or("another"));
         Err(Failure::new(message).advise("pass the worker's brokers with --bootstrap-server"))
     }
 }

@@ -27,7 +27,7 @@ pub(crate) async fn measure(
     lags: &mut BTreeMap<String, i64>,
 ) -> anyhow::Result<()> {
     let (config, limit) = (admin_config(session, options, None)?, session.wait_limit().unwrap_or(TIMEOUT));
-    let late = |_| anyhow!("the brokers have not answered within {} ms", limit.as_millis());
+    let late = |_| anyhow!("the brokers did not respond within {} ms", limit.as_millis());
     let admin = tokio::time::timeout(limit, Admin::connect(&config)).await.map_err(late)??;
     client.check_cluster(admin.cluster().metadata().cluster_id.as_deref()).await?;
     let topics = tokio::time::timeout(limit, admin.list_topics()).await.map_err(late)??;

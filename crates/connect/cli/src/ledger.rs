@@ -45,7 +45,7 @@ pub(crate) async fn run(session: &mut Session, options: &Options, client: &Clien
         return Err(Failure::new(format!("'{name}' runs in Java, which keeps no ledger")).into());
     }
     if entries.is_empty() && !client.keeps_ledgers(name).await? {
-        return Err(Failure::new(format!("{} keeps no ledger", client.url)).advise("only ottla's workers do, from 0.2.0").into());
+        return Err(Failure::new(format!("{} keeps no ledger", client.url)).advise("ledgers require an ottla worker, 0.2.0 or later").into());
     }
     let about = if tables.is_empty() { String::new() } else { format!(" for {}", listed(tables, "or")) };
     if options.has("clear") {

@@ -37,7 +37,7 @@ pub(crate) fn table<'a>(session: &Session, snapshots: impl Iterator<Item = (&'a 
 async fn check_worker(session: &mut Session, client: &Client, name: &str, signal: &str) -> anyhow::Result<()> {
     client.connector(name).await?;
     if !client.keeps_ledgers(name).await? {
-        let failure = Failure::new(format!("{} takes no requests for snapshots", client.url));
+        let failure = Failure::new(format!("{} does not support snapshot requests", client.url));
         return Err(failure.advise(format!("send the connector a signal {signal}")).into());
     }
     check_profiles(session, client).await?;
@@ -52,7 +52,7 @@ pub(crate) async fn cancel(session: &mut Session, client: &Client, name: &str, t
     if session.format() == Format::Json {
         print_json(session, &cancelled)?;
     } else if cancelled.is_empty() {
-        session.warn(format_args!("no snapshot of '{name}' waits or runs"));
+        session.warn(format_args!("'{name}' has no pending or running snapshot"));
     }
     for snapshot in cancelled {
         say(session, &format!("Cancelled the snapshot of {} by {name}.", text(&snapshot["table"])))?;

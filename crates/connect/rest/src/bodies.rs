@@ -153,7 +153,7 @@ pub fn json_in_file(bytes: &[u8]) -> Option<String> {
     json.trim_start().starts_with(['{', '[']).then_some(json)
 }
 
-const NO_NAME: &str = "It lacks the key name, which names the connector";
+const NO_NAME: &str = "The connector config lacks the key name";
 
 /// Reads the body of `PATCH /connectors/NAME/offsets`.
 ///
@@ -166,7 +166,7 @@ pub fn offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, String> {
     let entry = |entry: &Value| match (entry.get("partition"), entry.get("offset")) {
         (Some(Value::Object(partition)), Some(Value::Object(offset))) => Ok((partition.clone(), Some(offset.clone()))),
         (Some(Value::Object(partition)), Some(Value::Null)) => Ok((partition.clone(), None)),
-        _ => Err("Each of the offsets needs the objects partition and offset; an offset of null removes it".to_owned()),
+        _ => Err("Each entry must have the objects partition and offset; a null offset deletes it".to_owned()),
     };
     entries.iter().map(entry).collect()
 }

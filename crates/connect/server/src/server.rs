@@ -193,7 +193,7 @@ impl Server {
             if let Some(running) = self.running
                 && let Ok(Err(cause)) = running.await
             {
-                error!("the worker had failed: {cause:#}");
+                error!("the worker failed before shutdown: {cause:#}");
             }
             self.serving.stop().await;
         })

@@ -91,7 +91,7 @@ impl Container<'_> {
         for (variable, key, default) in DEBEZIUM {
             let Some(value) = self.get(variable).or(default.map(str::to_owned)) else { continue };
             if all.insert(key.to_owned(), value.clone()).is_some_and(|replaced| replaced != value) {
-                warn!(target: LOGGER, "{key} is {value} in spite of its CONNECT_ variable, as in Debezium's image; set {variable} to change it");
+                warn!(target: LOGGER, "{key} is {value}, overriding its CONNECT_ variable as in Debezium's image; set {variable} to change it");
             }
         }
         all.entry("status.storage.topic".to_owned()).or_insert_with(|| "connect-status".to_owned());

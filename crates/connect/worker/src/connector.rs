@@ -31,7 +31,7 @@ async fn generate_task_configs(run: &Run, config: &ConnectorConfig) -> Result<()
     let (mut connector, is_source): (Box<dyn Connector>, bool) = match &config.plugin.factory {
         Factory::Source(make) => (make(), true),
         Factory::Sink(make) => (make(), false),
-        _ => unreachable!("a connector is found by its type"),
+        _ => unreachable!("plugin lookup returned a non-connector"),
     };
     let (own, context, max_tasks) = (config.own()?, run.context(config, is_source)?, config.values.count("tasks.max"));
     let (limit, mut reported) = (config.worker.values().count(TASK_LIMIT), None);
@@ -41,13 +41,13 @@ async fn generate_task_configs(run: &Run, config: &ConnectorConfig) -> Result<()
         match connector.task_configs(&own, &context, max_tasks.min(limit + 1)).await {
             Ok(extras) if extras.len() > limit => {
                 return Err(ConnectError::config(format!(
-                    "it makes more than {limit} tasks; lower its tasks.max, or raise the worker's {TASK_LIMIT}"
+                    "the connector generated more than {limit} tasks; lower its tasks.max, or raise the worker's {TASK_LIMIT}"
                 )));
             }
             Ok(extras) if extras.len() * config_bytes > MAX_TASK_CONFIGS_BYTES => {
                 let limit = MAX_TASK_CONFIGS_BYTES >> 20;
                 return Err(ConnectError::config(format!(
-                    "the configs of its tasks would pass the limit of {limit} MiB; lower its tasks.max"
+                    "the task configs would exceed the limit of {limit} MiB; lower its tasks.max"
                 )));
             }
             Ok(extras) if extras.len() > max_tasks && config.values.boolean("tasks.max.enforce") => {

@@ -183,7 +183,7 @@ impl TaskLedger {
         let mut has_warned = false;
         while let Err(error) = statuses.store(&records).await {
             if !std::mem::replace(&mut has_warned, true) {
-                self.reporter.warn(&format!("cannot store its ledger: {error}"));
+                self.reporter.warn(&format!("failed to store the task's ledger: {error}"));
             }
             if error.kind() != ErrorKind::Retriable {
                 return;

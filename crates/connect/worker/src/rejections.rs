@@ -64,7 +64,7 @@ impl<'a> RejectionHandler<'a> {
         }
         self.show_held();
         self.run.reporter.counts.add(Count::Retries, 1);
-        self.run.reporter.warn(&format!("{cause}; it tries these records again in {} ms, and other partitions go on", pause.as_millis()));
+        self.run.reporter.warn(&format!("{cause}; retrying these records in {} ms while other partitions continue", pause.as_millis()));
         true
     }
 
@@ -121,7 +121,7 @@ impl<'a> RejectionHandler<'a> {
     /// Reports the failure, and waits for the next attempt. Returns false if the task has to end.
     async fn wait(&mut self, topic: &str, error: &ClientError) -> bool {
         let pause = self.pauses.pause();
-        let sequel = format!("it keeps the records, and tries again in {} ms", pause.as_millis());
+        let sequel = format!("keeping the records and retrying in {} ms", pause.as_millis());
         self.run.reporter.fail(&unwritten(topic, error), &sequel);
         let _ = timeout(pause, self.run.control.other_than(Command::SetState(TargetState::Started))).await;
         self.run.rest().await

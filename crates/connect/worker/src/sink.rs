@@ -333,7 +333,7 @@ impl Sink<'_> {
                 Ok(rejections) => {
                     for rejection in rejections {
                         let place = indexes[range.clone()].get(rejection.index);
-                        let place = place.ok_or_else(|| ConnectError::failed("the task has rejected a record that it did not get"))?;
+                        let place = place.ok_or_else(|| ConnectError::failed("the task rejected a record outside its batch"))?;
                         batch.bad.insert(*place, bad(rejection.error));
                     }
                 }

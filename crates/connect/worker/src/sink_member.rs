@@ -284,8 +284,8 @@ impl<'a> Member<'a> {
             *offset = *ceiling;
             if self.committed.get(partition) != Some(ceiling) {
                 self.run.reporter.warn(&format!(
-                    "it has written no value of {} so far, so {partition} stays at the offset {ceiling} until it writes one; if its \
-                     config is the cause, correct that and it gets them again",
+                    "no value from {} has been written yet, so {partition} stays at the offset {ceiling}; if the config is the cause, \
+                     fix it and the records are redelivered",
                     partition.topic
                 ));
             }
@@ -371,7 +371,7 @@ impl<'a> Member<'a> {
             return;
         }
         if let Err(error) = catch_panic(self.commit(consumer)).await {
-            self.run.reporter.warn(&format!("cannot commit what it has written before its failure: {error}"));
+            self.run.reporter.warn(&format!("failed to commit offsets after the task failed: {error}"));
         }
     }
 
@@ -426,7 +426,7 @@ impl RebalanceHook for Member<'_> {
     }
 
     async fn on_partitions_lost(&mut self, _: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
-        self.run.reporter.warn("it has dropped out of its group, so the records since its last commit are read again");
+        self.run.reporter.warn("the task dropped out of its group, so the records since its last commit are read again");
         self.is_in_task.store(true, Ordering::Relaxed);
         let result = self.forget(partitions).await;
         self.unassign(partitions);

@@ -60,8 +60,8 @@ impl Slots {
         let (own, free) = (taken.by_connector.get(&connector).copied().unwrap_or(0), limit.saturating_sub(taken.tasks));
         if own >= free {
             return Err(format!(
-                "this worker has room for {limit} tasks, and no connector gets more than stay free: this one has {own}, and {free} are \
-                 free; lower its tasks.max, or {advice}"
+                "this worker has room for {limit} tasks, and a connector may not hold more slots than remain free: this one has \
+                 {own}, and {free} are free; lower its tasks.max, or {advice}"
             ));
         }
         taken.tasks += 1;

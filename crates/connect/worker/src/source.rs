@@ -134,7 +134,7 @@ async fn take_over(run: &Run, producer: &Producer, history: &mut RunHistory) -> 
         judge(gate.verify().await)?;
     }
     gate.fence_zombies().await?;
-    producer.init_transactions().await.map_err(|error| in_transaction("cannot begin to use transactions", &error))?;
+    producer.init_transactions().await.map_err(|error| in_transaction("failed to initialize transactions", &error))?;
     judge(gate.verify().await)
 }
 

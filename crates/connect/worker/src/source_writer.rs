@@ -134,8 +134,8 @@ impl<'a> Writer<'a> {
             (size, ..) if size > self.max_request_size => {
                 refuse(format!("it has {size} bytes, and producer.override.max.request.size allows {}", self.max_request_size))
             }
-            (_, Some(timestamp @ ..0), _) => refuse(format!("its timestamp is {timestamp}")),
-            (_, _, Some(partition @ ..0)) => refuse(format!("its partition is {partition}")),
+            (_, Some(timestamp @ ..0), _) => refuse(format!("invalid record timestamp {timestamp}")),
+            (_, _, Some(partition @ ..0)) => refuse(format!("invalid record partition {partition}")),
             _ => Ok(encoded),
         }
     }

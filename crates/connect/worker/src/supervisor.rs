@@ -28,7 +28,7 @@ pub(super) async fn supervise(run: Run) {
         drop(slot);
         let Err(error) = outcome else { continue };
         if run.control.is_ending() {
-            return run.reporter.warn(&format!("it has failed while it stopped: {error}"));
+            return run.reporter.warn(&format!("failed during shutdown: {error}"));
         }
         history.has_failed = true;
         let restarts = match &mut restarts {
@@ -70,6 +70,6 @@ async fn attempt(run: &Run, history: &mut RunHistory) -> Result<()> {
     match &config.plugin.factory {
         Factory::Source(make) => Box::pin(source::run(run, id, &config, &*make(), &own, history)).await,
         Factory::Sink(make) => Box::pin(sink::run(run, id, &config, &*make(), &own, history)).await,
-        _ => unreachable!("a connector is found by its type"),
+        _ => unreachable!("plugin lookup returned a non-connector"),
     }
 }

@@ -64,7 +64,7 @@ impl Store for Directory {
 fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result<()> {
     let is_below = name.components().all(|component| matches!(component, Component::Normal(_)));
     let (true, Some(parents), Some(file_name)) = (is_below, name.parent(), name.file_name()) else {
-        return Err(io::Error::other("the name leaves the directory"));
+        return Err(io::Error::other("the object name points outside the directory"));
     };
     // Sync existing directories too: another task, or a killed one, may just have created them.
     for parent in parents {

@@ -85,7 +85,7 @@ impl Reselectors {
     pub fn problems_without_lookups(config: &Config) -> Vec<ConfigProblem> {
         let keys = config.list("post.processors").iter().map(|alias| prefix_of(config, alias) + NULLS);
         let is_on = |key: &String| config.originals().get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
-        let problem = |key: String| ConfigProblem::new(&key, format!("The log has every value, so a null is the row's own. Remove {key}."));
+        let problem = |key: String| ConfigProblem::new(&key, format!("The log has every value, so nulls need no reselecting. Remove {key}."));
         keys.filter(is_on).map(problem).collect()
     }
 }

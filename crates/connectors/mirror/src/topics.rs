@@ -21,7 +21,7 @@ pub(crate) fn not_created(flow: &Flow, side: Side, name: &str, key: &str, error:
     let advice = if error.is(ErrorCode::InvalidReplicationFactor) {
         format!("; lower or remove {key}")
     } else if error.to_string().contains("Tiered Storage functionality is disabled") {
-        "; give that cluster a store, or add remote.storage.enable to config.properties.exclude".to_owned()
+        "; enable tiered storage on that cluster, or add remote.storage.enable to config.properties.exclude".to_owned()
     } else {
         String::new()
     };

@@ -68,7 +68,7 @@ pub(crate) fn raw(bytes: &[u8]) -> Result<Document> {
 }
 
 fn deeper(depth: usize) -> Result<usize> {
-    if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(ConnectError::data(format!("it nests deeper than {MAX_DEPTH} levels"))) }
+    if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(ConnectError::data(format!("the document nests deeper than {MAX_DEPTH} levels"))) }
 }
 
 /// Parses Extended JSON, also in the older form that the source writes by default.
@@ -81,7 +81,7 @@ pub(crate) fn parse(text: &str) -> Result<Bson> {
 pub(crate) fn stages(text: &str) -> Result<Vec<Document>> {
     let parsed = if text.is_empty() { Bson::Array(Vec::new()) } else { parse(text)? };
     let stages = parsed.as_array().and_then(|stages| stages.iter().map(|stage| stage.as_document().cloned()).collect());
-    stages.ok_or_else(|| ConnectError::config("it is not an array of stages"))
+    stages.ok_or_else(|| ConnectError::config("the pipeline is not an array of stages"))
 }
 
 /// Returns the unquoted tokens of a JSON document, such as numbers, with their offsets.

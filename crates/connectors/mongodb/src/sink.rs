@@ -35,7 +35,7 @@ pub(crate) fn config_def() -> ConfigDef {
             projection("document.id.strategy.partial.value.projection.type"),
             ConfigKey::new(WRITE_STRATEGY, ConfigType::Class, "How a document is written.").default("DefaultWriteModelStrategy"),
             ConfigKey::new(DELETES, ConfigType::Boolean, "Whether a tombstone deletes its document.").default("false"),
-            ConfigKey::new("max.batch.size", ConfigType::Int, "The most documents in a command; 0 sets no limit.").default("0").at_least(0),
+            ConfigKey::new("max.batch.size", ConfigType::Int, "The maximum documents per command; 0 sets no limit.").default("0").at_least(0),
             fixed("bulk.write.ordered", "true"),
             fixed("post.processor.chain", "com.mongodb.kafka.connect.sink.processor.DocumentIdAdder"),
             fixed("change.data.capture.handler", ""),

@@ -187,7 +187,7 @@ pub(crate) fn classify(error: &Error) -> ConnectError {
                 _ => ConnectError::failed(message),
             }
         }
-        Error::Io(IoError::Tls(tls)) => ConnectError::config(format!("TLS cannot be set up: {tls}")),
+        Error::Io(IoError::Tls(tls)) => ConnectError::config(format!("failed to set up TLS: {tls}")),
         Error::Io(IoError::Io(io)) if io.to_string().contains("certificate") => {
             ConnectError::config(format!("TLS failed: {io}: check the truststore, the keystore and the host's name"))
         }

@@ -59,7 +59,7 @@ pub(crate) fn of(record: &Record, layout: &Layout) -> Result<Vec<Cmd>> {
             set.into_iter().chain((!nulls.is_empty()).then(|| on_key("HDEL", &nulls))).collect()
         }
         Kind::Stream => match fields(data)?.into_iter().filter(|(_, value)| !value.is_null()).collect::<Vec<_>>() {
-            present if present.is_empty() => return Err(ConnectError::data("the value has no field that is not null")),
+            present if present.is_empty() => return Err(ConnectError::data("all fields of the value are null")),
             present => vec![with_pairs(on_key("XADD", &[b"*"]), &present)],
         },
         Kind::Json => vec![on_key("JSON.SET", &[b"$", &json(data)?])],

@@ -67,7 +67,7 @@ impl Connection {
         match self.send_within(&wait, self.limit + limit).await?.first() {
             Some(Value::Int(count)) if usize::try_from(*count).is_ok_and(|count| count >= wanted) => Ok(()),
             Some(Value::ServerError(error)) => Err(server_error(error)),
-            _ => Err(ConnectError::retriable("fewer replicas than redis.wait.replicas have answered in time")),
+            _ => Err(ConnectError::retriable("fewer replicas than redis.wait.replicas acknowledged in time")),
         }
     }
 }

@@ -76,7 +76,7 @@ struct SalesforceTask {
 impl SourceTask for SalesforceTask {
     async fn poll(&mut self) -> Result<SourceBatch> {
         match tokio::time::timeout(MAX_POLL, self.batches.recv()).await {
-            Ok(batch) => batch.unwrap_or_else(|| Err(ConnectError::failed("The reader of Salesforce has stopped"))),
+            Ok(batch) => batch.unwrap_or_else(|| Err(ConnectError::failed("The Salesforce reader exited unexpectedly"))),
             Err(_) => Ok(SourceBatch::default()),
         }
     }

@@ -141,7 +141,7 @@ impl Reader {
             }
             let cursor = json["nextRecordsUrl"].as_str().and_then(|url| url.rsplit_once('/'));
             let (_, locator) =
-                cursor.ok_or_else(|| ConnectError::failed(reply.describe("the response is not done, and has no nextRecordsUrl")))?;
+                cursor.ok_or_else(|| ConnectError::failed(reply.describe("the response is incomplete, but has no nextRecordsUrl")))?;
             path = format!("/query/{}", escape(locator));
         }
         Err(ConnectError::failed(format!("Salesforce has answered a query {MAX_EMPTY_RESPONSES} times without a row or an end")))

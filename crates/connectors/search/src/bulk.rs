@@ -53,7 +53,7 @@ pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation]) -> Re
         if reply.status == 413 {
             limit = sent.len().div_ceil(2);
             if sent.len() == 1 {
-                outcomes[open.remove(0)] = Outcome::Malformed(reply.describe("the document is larger than a request may be"));
+                outcomes[open.remove(0)] = Outcome::Malformed(reply.describe("the document exceeds the maximum request size"));
             }
             continue;
         }

@@ -48,7 +48,7 @@ pub(crate) async fn prepare(cluster: &mut Cluster, settings: &Settings, name: &s
     let path = format!("/{}", escape(name));
     let found = cluster.call(Method::HEAD, &path, None).await?;
     match (found.status.as_u16(), &settings.naming) {
-        (404, Naming::Existing(_)) => return Err(ConnectError::failed("it does not exist, and a resource that is mapped is not made")),
+        (404, Naming::Existing(_)) => return Err(ConnectError::failed("the mapped resource does not exist, and is never created automatically")),
         (404, Naming::Index | Naming::Mapped(_)) => create(cluster, &path, None).await?,
         (404, naming) => {
             if let Naming::TemplatedStream { template, time_field, .. } = naming {

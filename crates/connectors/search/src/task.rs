@@ -238,7 +238,7 @@ async fn stored(cluster: &mut Cluster, (index, id): &Address) -> Result<Option<B
     }
     match serde_json::from_slice::<HashMap<String, Box<RawValue>>>(&reply.body) {
         Ok(mut parts) if reply.status.is_success() => Ok(parts.remove("_source")),
-        _ => Err(response_error(&reply).context(format!("Cannot read from {index} a large value that an event lacks"))),
+        _ => Err(response_error(&reply).context(format!("Cannot read from {index} an unchanged large value that the event omits"))),
     }
 }
 

@@ -181,7 +181,7 @@ impl Session for SqliteSession {
 }
 
 fn ended() -> ConnectError {
-    ConnectError::failed("the thread that reads from SQLite has ended")
+    ConnectError::failed("the SQLite reader thread exited unexpectedly")
 }
 
 /// Sends the columns and the rows of a query, until they end or nobody takes them.

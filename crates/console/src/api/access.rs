@@ -231,7 +231,7 @@ pub(crate) async fn set_user(call: &Call) -> Result<Plan<'_>> {
     // Without a password in it, the command asks for one.
     let command = command + &flag("add-config", format!("{name}=[iterations={iterations}]"));
     let plan = Plan::new(format!("User '{user}' will get a new password for {name}."), command, Box::pin(apply));
-    let shut_out = old.map(|_| format!("Clients with the old password cannot log in by {name} any more"));
+    let shut_out = old.map(|_| format!("Clients with the old password can no longer authenticate with {name}"));
     Ok(plan.warn(shut_out).warn(other_password(call, user, mechanism).await?))
 }
 
@@ -248,7 +248,7 @@ pub(crate) async fn delete_user(call: &Call) -> Result<Plan<'_>> {
         Box::pin(apply),
     );
     let other = other_password(call, user, mechanism).await?;
-    Ok(plan.warn(other).warn(["The user's ACLs stay, and so do open connections to the brokers"]).confirmed_by(user))
+    Ok(plan.warn(other).warn(["The user's ACLs and open broker connections are not affected"]).confirmed_by(user))
 }
 
 pub(crate) async fn quotas(call: &Call) -> Result<Value> {

@@ -125,7 +125,7 @@ pub(crate) async fn elect(call: &Call) -> Result<Plan<'_>> {
     command += &name.map_or_else(|| " --all-topic-partitions".to_owned(), |name| flag("topic", name));
     command.extend(chosen.map(|partition| flag("partition", partition)));
     if partitions.is_empty() && has_others {
-        let problem = Cause::NotFound.because("the partitions of the preview need no election any more, but others do");
+        let problem = Cause::NotFound.because("the partitions that need an election have changed since the preview");
         return Err(problem.advise("look at a new preview"));
     }
     if partitions.is_empty() {
@@ -158,7 +158,7 @@ pub(crate) async fn reassign(call: &Call) -> Result<Plan<'_>> {
         // A move is cancelled only by an explicit null, and not by a field that was left out.
         let replicas = (wanted.get("replicas") != Some(&Value::Null)).then(|| wanted.ints("replicas")).transpose()?;
         if replicas.as_ref().is_some_and(|ids| ids.is_empty() || ids.len() > 100 || (1..ids.len()).any(|at| ids[..at].contains(&ids[at]))) {
-            return Err(wrong("replicas", "a list of different brokers"));
+            return Err(wrong("replicas", "a list of distinct brokers"));
         }
         if targets.insert(partition.clone(), replicas.clone()).is_some() {
             return Err(Cause::Invalid.because(format!("{partition} is named twice")));
@@ -167,7 +167,7 @@ pub(crate) async fn reassign(call: &Call) -> Result<Plan<'_>> {
     }
     let cancels = moves[0].2.is_none();
     if moves.iter().any(|(.., replicas)| replicas.is_none() != cancels) {
-        return Err(Cause::Invalid.because("one request either starts moves or cancels them"));
+        return Err(Cause::Invalid.because("a request cannot both start and cancel reassignments"));
     }
     let mut warnings = check_moves(admin, &moves).await?;
     let shrinks = moves.iter().find(|(_, now, replicas)| replicas.as_ref().is_some_and(|ids| ids.len() < now.replicas.len()));

@@ -238,7 +238,7 @@ impl Edit {
                 && [old.get(*name), config.get(*name)].iter().flatten().any(|it| is_connection_key(name, text_in(it)))
         };
         if let Some(((secret, _), address)) = old.iter().find(is_kept_secret).zip(changes.keys().find(moves)) {
-            let problem = Cause::Invalid.because(format!("with another '{address}', the stored '{secret}' could reach another server"));
+            let problem = Cause::Invalid.because(format!("changing '{address}' could send the stored '{secret}' to another server"));
             return Err(problem.advise("type that secret again"));
         }
         let class = Some(text_in(&config[CLASS]).trim()).filter(|class| !class.is_empty()).ok_or_else(|| wrong(CLASS, "given"))?;
@@ -331,7 +331,7 @@ pub(crate) async fn control(call: &Call) -> Result<Plan<'_>> {
     let apply = async move { changing.send(method, &path, None).await.map(|_| format!("{what} was {done}.")) };
     Ok(Plan::new(effect, command, Box::pin(apply))
         .warn(idle)
-        .warn(deletes.then_some("Its config is lost, and its offsets stay"))
+        .warn(deletes.then_some("The connector's config is deleted, but its offsets are kept"))
         .confirmed_by(deletes.then_some(name)))
 }
 
@@ -340,7 +340,7 @@ async fn queue(call: &Call, rest: &Rest) -> Result<Queue> {
     let (info, admin) = (rest.get(&path_of(call, "")?).await?, call.admin().await?);
     dead_letter_topic(&info)?;
     if rest.get("/").await?["kafka_cluster_id"].as_str() != admin.cluster().metadata().cluster_id.as_deref() {
-        return Err(Cause::Failed.because("the worker uses another cluster than the console").advise("start a console for that one"));
+        return Err(Cause::Failed.because("the Connect worker and the console use different clusters").advise("start a console for the worker's cluster"));
     }
     let consumer = Consumer::new(&call.clients().config(ClientKind::Consumer, &CONSUMER_PROPERTIES)?).await?;
     Ok(Queue::of(&info, admin.clone(), consumer).await?)
@@ -380,7 +380,7 @@ pub(crate) async fn replay(call: &Call) -> Result<Plan<'_>> {
         return Err(Cause::Failed.because(unsendable.clone()));
     }
     if counts.is_empty() {
-        return Err(Cause::NotFound.because(format!("'{name}' has no pending dead letters")).advise("all were sent back"));
+        return Err(Cause::NotFound.because(format!("'{name}' has no pending dead letters")).advise("all have been replayed"));
     }
     for (topic, _) in &counts {
         internal_topics::guard(call, topic, TopicAction::Write).await?;

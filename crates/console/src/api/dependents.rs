@@ -96,7 +96,7 @@ async fn sql(call: &Call, topic: &str) -> Result<Vec<String>> {
 }
 
 async fn or_warning(what: &str, topic: &str, asking: impl Future<Output = Result<Vec<String>>>) -> Vec<String> {
-    match timeout(TIMEOUT, asking).await.unwrap_or_else(|_| Err(Cause::Unreachable.because("there was no answer in time"))) {
+    match timeout(TIMEOUT, asking).await.unwrap_or_else(|_| Err(Cause::Unreachable.because("the request timed out"))) {
         Ok(sentences) => sentences,
         Err(problem) if problem.cause == Cause::Absent => Vec::new(),
         Err(problem) => vec![problem.of(&format!("it is not known which {what} depend on '{topic}'")).message],

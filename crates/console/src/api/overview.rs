@@ -99,7 +99,7 @@ fn groups_check(snapshot: &Snapshot) -> Value {
     let mut not_checked: Vec<String> = snapshot.gaps.iter().map(|gap| gap.message.clone()).collect();
     let in_doubt = snapshot.groups.iter().filter(|group| group.may_be_stalled()).count();
     if snapshot.times.is_empty() {
-        not_checked.push("Their offsets are being read.".to_owned());
+        not_checked.push("Group offsets are still loading.".to_owned());
     } else if in_doubt > 0 {
         not_checked.push(format!("{} with lag may be stalled. It takes up to a minute to tell.", pluralize(in_doubt, "group")));
     }

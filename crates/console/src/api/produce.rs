@@ -66,7 +66,7 @@ async fn part(call: &Call, typed: &PartSchema<'_>, original: Option<&RecordRead>
 fn headers(call: &Call, original: &[RecordHeader]) -> Result<Vec<RecordHeader>> {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let header = |header: &Value| match header.as_u64() {
-        Some(at) => original.get(at as usize).cloned().ok_or_else(|| wrong("headers", "new ones, or numbers of the record's own")),
+        Some(at) => original.get(at as usize).cloned().ok_or_else(|| wrong("headers", "new headers, or indexes of the original record's headers")),
         None => Ok(RecordHeader { key: bytes(header.text("name")?), value: header.maybe_text("value")?.map(bytes) }),
     };
     call.items("headers")?.iter().map(header).collect()
@@ -169,7 +169,7 @@ async fn plan<'a>(
     };
     warnings.append(&mut placement.warnings);
     let differs = placement.differs && import.is_some();
-    warnings.extend(differs.then(|| "The command below puts all keys where Java's producer does".to_owned()));
+    warnings.extend(differs.then(|| "The command below partitions all keys like the Java producer".to_owned()));
     let records = placement.apply(records);
     let command = import.unwrap_or_else(|| command(call, topic, &records));
     let plan = Plan::new(format!("{what} will be written to topic '{topic}'."), command, Box::pin(write(call, topic, records)));
@@ -319,7 +319,7 @@ pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
         merge_by_timestamp(&mut records, |record| (record.partition, record.timestamp));
         let spread = order_spread_keys(&mut records);
         warnings.extend((spread > 0).then(|| {
-            let risk = "Their times decide which record of a key is the last. To have them as they were, keep the partitions";
+            let risk = "Timestamps decide which record of a key is the latest. To preserve the original order, keep the partitions";
             format!("The file has {} in several partitions. {risk}", pluralize(spread, "key"))
         }));
         records.iter_mut().for_each(|record| record.partition = None);
@@ -328,7 +328,7 @@ pub(crate) async fn import(call: &Call) -> Result<Plan<'_>> {
     Ok(plan(call, topic, &parts, records, &what, RecordSource::File(command))
         .await?
         .warn(warnings)
-        .warn(has_times.then_some("The records keep their timestamps, by which retention deletes them")))
+        .warn(has_times.then_some("The records keep their timestamps, so retention is based on their original age")))
 }
 
 /// Converts an import error, replacing hints that mention CLI flags.

@@ -102,7 +102,7 @@ pub(crate) async fn register(call: &Call) -> Result<Plan<'_>> {
             return Err(Cause::Failed
                 .because(reasons.join(" "))
                 .of("the registry would refuse it")
-                .advise("change the schema, or the subject's level"));
+                .advise("change the schema, or the subject's compatibility level"));
         }
     };
     let mut words = format!("register schema.txt{}{}", flag("format", call.text("type")?.to_lowercase()), flag("subject", subject));

@@ -108,12 +108,12 @@ pub(crate) async fn abort(call: &Call) -> Result<Plan<'_>> {
     if let Some(id) = call.maybe_name("id")? {
         let described = only(admin.describe_transactions(&[id.to_owned()]).await)?;
         if !OPEN.contains(&described.state) {
-            return Err(Cause::NotFound.because(format!("'{id}' has no open transaction")).advise("it has ended meanwhile"));
+            return Err(Cause::NotFound.because(format!("'{id}' has no open transaction")).advise("the transaction has already ended"));
         }
         // Fencing waits for such a transaction to end as it was decided, and then succeeds.
         if described.state == TransactionState::PrepareCommit {
             let problem = Cause::Failed.because(format!("the transaction of '{id}' is committed, and can no longer be aborted"));
-            return Err(problem.advise("it ends by itself when all its partitions have leaders and enough replicas"));
+            return Err(problem.advise("it completes automatically once all its partitions have leaders and enough replicas"));
         }
         let began = described.transaction_start_time_ms.unwrap_or(-1);
         if call.value("pinned").maybe_long("began")?.is_some_and(|shown| shown != began) {
@@ -135,7 +135,7 @@ pub(crate) async fn abort(call: &Call) -> Result<Plan<'_>> {
         state.ok_or_else(|| Cause::NotFound.because(format!("no open transaction starts at offset {start} of {topic_partition}")))?;
     // Aborting a live transaction in one partition would break its atomicity.
     if uncoordinated(admin, vec![(topic_partition.clone(), state.clone())]).await?.is_empty() {
-        return Err(Cause::Failed.because("the transaction does not hang: its coordinator knows it").advise("abort it by its id"));
+        return Err(Cause::Failed.because("the transaction does not hang: its coordinator knows it").advise("abort it by its transactional id"));
     }
     let effect =
         format!("The transaction of producer {} that starts at offset {start} of {topic_partition} will be aborted.", state.producer_id);

@@ -73,8 +73,8 @@ pub(crate) async fn bounds(admin: &Admin, topic: &TopicMetadata, chosen: Option<
         return Err(ends.into_values().find_map(|end| end.err()).map_or_else(leaderless, Problem::from));
     }
     let note = missing.first().map(|first| match missing.len() {
-        1 => format!("Partition {first} has no leader that answers, so its records are missing."),
-        count => format!("{count} partitions, such as {first}, have no leader that answers, so their records are missing."),
+        1 => format!("Partition {first} has no reachable leader, so its records are missing."),
+        count => format!("{count} partitions, such as {first}, have no reachable leader, so their records are missing."),
     });
     Ok((bounds, note))
 }
@@ -161,7 +161,7 @@ async fn send(
             aborted: is_stable.then(|| data.aborted_transactions.unwrap_or_default()),
         };
         let answer = ApiError::check(data.error_code, None).and_then(|()| match place == 0 && fetched.batch_at(0).is_none() {
-            true => Err(ApiError::new(ErrorCode::OffsetNotAvailable, Some(format!("broker {broker} has sent no whole batch"))).into()),
+            true => Err(ApiError::new(ErrorCode::OffsetNotAvailable, Some(format!("broker {broker} returned no complete batch"))).into()),
             false => Ok(fetched),
         });
         (partition, answer)
@@ -320,7 +320,7 @@ pub(crate) async fn record_at(admin: &Admin, topic: &TopicMetadata, partition: i
     let (bounds, _) = bounds(admin, topic, Some(partition)).await?;
     let missing = |advice: &str| Cause::NotFound.because(format!("partition {partition} has no record at offset {offset}")).advise(advice);
     let bounds = bounds.get(&partition).filter(|bounds| bounds.offsets.contains(&offset));
-    let bounds = bounds.ok_or_else(|| missing("it was deleted, or has not been written yet"))?;
+    let bounds = bounds.ok_or_else(|| missing("the record was deleted, or has not been written yet"))?;
     let wanted = FetchSpec { partition, offset, max_bytes: 64 << 10, is_stable: offset < bounds.stable };
     let (found, _) = first(admin.cluster(), &topic.name, wanted).await?;
     found.filter(|(record, _)| record.offset == offset).ok_or_else(|| missing("it was compacted, or marks the end of a transaction"))

@@ -72,7 +72,7 @@ impl<'a> Comparison<'a> {
                     return Err(problem.advise("edit it as that schema's JSON, or send the record without encoding it"));
                 }
                 Change::Renamed { field } => {
-                    let risk = "so its bytes and numbers may change unseen";
+                    let risk = "so its bytes and numbers may change undetected";
                     renamed.get_or_insert_with(|| format!("Subject '{subject}' has another name for '{field}' of the {part}, {risk}"));
                 }
                 Change::Rounded { before, after } => {

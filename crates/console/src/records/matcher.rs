@@ -143,7 +143,7 @@ impl Matcher {
 
     /// Returns why the filter may have missed records.
     pub(crate) fn omission(&self) -> Option<String> {
-        self.lenses.iter().find_map(Lens::outage).map(|why| sentence(&format!("the filter has seen records without their schemas: {why}")))
+        self.lenses.iter().find_map(Lens::outage).map(|why| sentence(&format!("some records were filtered without their schemas: {why}")))
     }
 
     /// Returns decoding warnings, and hints on why nothing matched, such as a misspelt field.

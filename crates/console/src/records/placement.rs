@@ -194,10 +194,10 @@ impl Placement {
         };
         let unusual = match survey.hash(count) {
             None => {
-                Some("The topic's keys do not lie where Java's producer puts them, so its writers may use another partition".to_owned())
+                Some("The topic's keys do not match the Java producer's partitioner, so its producers may use another partition".to_owned())
             }
             Some(_) => (client != HASHES[0].0)
-                .then(|| format!("The topic's keys lie in the partitions that {client} chooses, so that rule is used")),
+                .then(|| format!("The topic's keys match the partitioner of {client}, so that partitioner is used")),
         };
         let warnings = [
             tell(
@@ -212,7 +212,7 @@ impl Placement {
             ),
             tell(
                 astray,
-                "The key lies in {}, and a record neither replaces nor deletes it in another partition than its own",
+                "The key lies in {}, and a record in a different partition neither replaces nor deletes it",
                 "The topic has {} in other partitions than the records name, where these neither replace nor delete them",
             ),
             unusual.and_then(|why| tell(new, &format!("The key is new, and goes to {{}}. {why}"), &format!("The topic lacks {{}}. {why}"))),

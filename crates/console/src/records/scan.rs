@@ -195,7 +195,7 @@ impl<'a> Scan<'a> {
         let Cursor { topic_id, places } = Cursor::parse(cursor).ok_or_else(|| wrong("cursor", "a cursor from an earlier event"))?;
         if topic_id != self.topic.id.to_string() {
             return Err(Cause::NotFound
-                .because("the cursor is not of this topic, or the topic was created again")
+                .because("the cursor belongs to another topic, or the topic was recreated")
                 .advise("start a new search"));
         }
         let mut lanes = BTreeMap::new();

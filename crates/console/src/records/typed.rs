@@ -91,7 +91,7 @@ impl<'a> PartSchema<'a> {
             let latest = match &registry {
                 Err(_) => Ok(None),
                 Ok(registry) => match timeout(REGISTRY_TIMEOUT, registry.latest(&subject)).await {
-                    Err(_) => Err(Cause::Unreachable.because("the schema registry has not answered in time").advise("check that it runs")),
+                    Err(_) => Err(Cause::Unreachable.because("the schema registry has not answered in time").advise("check that the registry is running")),
                     Ok(found) => found.map_err(Problem::from),
                 },
             };

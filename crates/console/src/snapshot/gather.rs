@@ -71,7 +71,7 @@ pub(super) async fn whole(admin: &Admin, old: Option<&Snapshot>, follows_change:
     // Committed offsets come first, so that none is beyond the end of its partition.
     let mut groups: Vec<GroupStatus> = new.groups.drain(..).map(|group| group.current).collect();
     if let Err(error) = load::members_and_offsets(admin, &mut groups).await {
-        new.gaps.push(Problem::from(error).of("some groups lack their members or their lag"));
+        new.gaps.push(Problem::from(error).of("failed to load the members or lag of some groups"));
     }
     for name in groups.iter().flat_map(GroupStatus::topics) {
         if let Ok(at) = new.topics.binary_search_by(|topic| topic.name().cmp(name)) {
@@ -164,7 +164,7 @@ async fn offsets(admin: &Admin, new: &mut Snapshot) {
             new.sampled = Instant::now();
         }
     }
-    new.gaps.extend(failure.map(|error| Problem::from(error).of("some partitions lack their offsets")));
+    new.gaps.extend(failure.map(|error| Problem::from(error).of("failed to load the offsets of some partitions")));
     let offline = new.topics.iter().map(Topic::offline).sum::<usize>();
     new.gaps.extend((offline > 0).then(|| {
         let problem = Cause::Unreachable.because(format!("counts and lags leave out {} without a leader", pluralize(offline, "partition")));

@@ -35,7 +35,7 @@ pub(crate) fn to_bytes(schema: &Schema, number: &BigDecimal) -> Result<Vec<u8>> 
 
 pub(crate) fn from_bytes(schema: &Schema, bytes: &[u8]) -> Result<BigDecimal> {
     if bytes.is_empty() || bytes.len() > MAX_BYTES {
-        return Err(ConnectError::data(format!("it has {} bytes, and must have 1 to {MAX_BYTES}", bytes.len())));
+        return Err(ConnectError::data(format!("the decimal has {} bytes, and must have 1 to {MAX_BYTES}", bytes.len())));
     }
     Ok(decimal::from_bytes(bytes, scale_of(schema)?))
 }

@@ -41,7 +41,7 @@ impl<'a> Annotations<'a> {
         let Some(json) = self.get(name) else { return Ok(None) };
         match json.members().filter(|members| members.keys().all(|key| known.contains(&key))) {
             Some(_) => Ok(Some(json)),
-            None => Err(format!("{name} must be an object with some of {}", known.join(", "))),
+            None => Err(format!("{name} must be an object; its allowed keys are {}", known.join(", "))),
         }
     }
 
@@ -150,7 +150,7 @@ impl<'a> Annotations<'a> {
         }
         let text = Text { affixes, ..Text::new(regex, self.length()?.or(usual_length))? };
         if text.length.is_some_and(|length| !text.pattern.may_have(length.min, length.max)) {
-            return Err("the regex gives no text of that length".to_owned());
+            return Err("the regex matches no string of the requested length".to_owned());
         }
         Ok(Shape::Text(Box::new(text)))
     }

@@ -37,7 +37,7 @@ fn warn_of_annotated_fields(text: &str, warnings: &mut Vec<String>) {
     let Ok(mut schema) = json::read(text, Dialect::STANDARD) else { return };
     schema.edit(&mut |json| {
         for field in items(&json["fields"]).iter().filter(|field| field.get(PROPERTY).is_some()) {
-            warnings.push(format!("{}: {PROPERTY} has no effect beside the type; move it into the type", place(field["name"].as_str())));
+            warnings.push(format!("{}: {PROPERTY} has no effect on a field; move it into the type", place(field["name"].as_str())));
         }
     });
 }

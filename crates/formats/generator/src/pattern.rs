@@ -39,7 +39,7 @@ impl Pattern {
     pub(crate) fn new(regex: &str) -> Result<Pattern, String> {
         let unsupported = |reason: &str| format!("the regular expression '{}' is not supported: {reason}", excerpt_of(regex, 80));
         if regex.len() > MAX_BYTES {
-            return Err(unsupported(&format!("it has more than {MAX_BYTES} bytes")));
+            return Err(unsupported(&format!("the pattern is longer than {MAX_BYTES} bytes")));
         }
         let hir = ParserBuilder::new().nest_limit(50).build().parse(regex).map_err(|error| {
             // Only the last line has the reason. The others point at the error's position.
@@ -52,7 +52,7 @@ impl Pattern {
         let all = |parts: &[Hir]| parts.iter().map(Pattern::of).collect::<Result<Vec<_>, _>>();
         Ok(match hir.kind() {
             HirKind::Empty | HirKind::Look(Look::Start | Look::End | Look::StartLF | Look::EndLF) => Pattern::literal(""),
-            HirKind::Look(_) => return Err("it has a word boundary"),
+            HirKind::Look(_) => return Err("the pattern contains a word boundary"),
             HirKind::Literal(literal) => Pattern::literal(&String::from_utf8_lossy(&literal.0)),
             HirKind::Capture(group) => Pattern::of(&group.sub)?,
             HirKind::Class(class) => {

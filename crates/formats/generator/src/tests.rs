@@ -139,13 +139,13 @@ fn an_invalid_annotation_fails_and_an_unused_one_warns() {
         (annotated("int", json!({"iteration": {"start": 0.5}})), "must be an integer"),
         (annotated("boolean", json!({"odds": 2})), "from 0 to 1"),
         (annotated("string", json!({"regex": "(?=a)"})), "is not supported"),
-        (annotated("string", json!({"regex": "a{3}", "length": 5})), "no text of that length"),
+        (annotated("string", json!({"regex": "a{3}", "length": 5})), "no string of the requested length"),
         (annotated("string", json!({"regex": "(aa)*", "length": 5})), "no text of 5 to 5"),
         (annotated("string", json!({"regex": format!("({}){{2000000000}}", "a".repeat(5000))})), "more than 16 MiB"),
         (annotated("string", json!({"regex": r"\w".repeat(1 << 20)})), "more than 20000 bytes"),
         (annotated("string", json!({"regex": "id<1-100>"})), "an interval"),
         (huge.to_string(), "more than 16 MiB"),
-        (endless.to_string(), "needs a way to end"),
+        (endless.to_string(), "needs a base case"),
     ] {
         let error = generator(SchemaType::Avro, &schema, UnionEncoding::Bare).err().expect(&schema);
         assert!(error.contains(reason), "{error}");
@@ -155,7 +155,7 @@ fn an_invalid_annotation_fails_and_an_unused_one_warns() {
         {"name": "b", "type": "int", "arg.properties": {"options": [1]}},
     ]);
     let idle = generator(SchemaType::Avro, &json!({"type": "record", "name": "R", "fields": fields}).to_string(), UnionEncoding::Bare).unwrap();
-    let beside = "field b: arg.properties has no effect beside the type; move it into the type";
+    let beside = "field b: arg.properties has no effect on a field; move it into the type";
     assert_eq!(idle.warnings(), ["field a: regex in arg.properties has no effect here", beside]);
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct Writer<'a> {
 }
 
 fn too_large() -> String {
-    format!("a record would have more than {} MiB; give its lists and texts smaller lengths", MAX_STEPS >> 20)
+    format!("a record would have more than {} MiB; reduce its array and string lengths", MAX_STEPS >> 20)
 }
 
 impl<'a> Writer<'a> {
@@ -43,7 +43,7 @@ impl<'a> Writer<'a> {
 
     fn value(&mut self, id: Id, depth: usize) -> Result<(), String> {
         if depth > MAX_DEPTH {
-            return Err(format!("a record would nest deeper than {MAX_DEPTH} levels; a type that contains itself needs a way to end"));
+            return Err(format!("a record would nest deeper than {MAX_DEPTH} levels; a recursive type needs a base case"));
         }
         let (shapes, start, inner) = (self.shapes, self.out.len(), depth + 1);
         let is_deep = depth > SHRINK_DEPTH;

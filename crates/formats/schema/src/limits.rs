@@ -73,7 +73,7 @@ pub(crate) fn check_size(text: &str, dependencies: &[Dependency]) -> Result<(), 
     let excess = if text.len() > TEXT_BYTES {
         format!("the schema has {} bytes, and the limit is {TEXT_BYTES}", text.len())
     } else if dependencies.len() > DEPENDENCIES {
-        format!("the schema refers to {} others, and the limit is {DEPENDENCIES}", dependencies.len())
+        format!("the schema refers to {} other schemas, and the limit is {DEPENDENCIES}", dependencies.len())
     } else if total > TOTAL_BYTES {
         format!("the schema and its references have {total} bytes, and the limit is {TOTAL_BYTES}")
     } else {

@@ -104,7 +104,7 @@ impl<T> Deserializer<T> {
     pub async fn deserialize(&self, topic: &str, headers: &[RecordHeader], bytes: Option<&[u8]>) -> Result<Option<T>, SerdesError> {
         let Some(bytes) = bytes else { return Ok(None) };
         let part = self.core.part;
-        let unnamed = || SerdesError::Record(format!("the {} has no schema id in front or in the header {}", part.name(), part.header()));
+        let unnamed = || SerdesError::Record(format!("the {} has no schema id in its prefix or in the header {}", part.name(), part.header()));
         let framed = Framed::read(part, headers, bytes).ok_or_else(unnamed)?;
         let writer = match self.core.cached(topic, framed.id) {
             Some(writer) => writer?,

@@ -132,7 +132,7 @@ impl LocalSchema {
                 let schema = placement.text(&import.text, &import.needs).expect(IN_ORDER);
                 let subject = placement.subject(import, Some(&schema)).await?;
                 let published = publish(registry, &in_context_of(&placement.home, &subject), &schema, publication, normalize).await?;
-                let unnumbered = || SerdesError::Protocol(excerpt(&format!("the registry names no version of {subject}")));
+                let unnumbered = || SerdesError::Protocol(excerpt(&format!("the registry returned no version for {subject}")));
                 let version = published.version.ok_or_else(unnumbered)?;
                 placement.versions.push(Some((subject, version)));
             }

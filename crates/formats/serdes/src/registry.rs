@@ -286,7 +286,7 @@ impl Registry {
                 reference.subject = in_context_of(referrer, &reference.subject);
                 let place = || excerpt(&format!("the reference to version {} of {}", reference.version, reference.subject));
                 if path.iter().any(|(above, ..)| above.version == reference.version && above.subject == reference.subject) {
-                    return Err(SerdesError::Schema(format!("{} leads back to itself", place())));
+                    return Err(SerdesError::Schema(format!("{} leads back to itself (a circular reference)", place())));
                 }
                 if !names.insert(reference.name.clone()) {
                     continue;

@@ -140,10 +140,10 @@ fn read(response: &Response<Bytes>, url: &RegistryUrl, login: &HeaderMap) -> Res
         }
         (401, _) => format!("the schema registry at {url} asks for a login; set basic.auth.user.info=USER:PASSWORD or bearer.auth.token"),
         (404, _) if error_code.is_none() => {
-            return Err(SerdesError::Protocol(format!("{url} answers {status}; check that this is the URL of a schema registry")));
+            return Err(SerdesError::Protocol(format!("{url} returned {status}; check that this is the URL of a schema registry")));
         }
         (_, Some(message)) => excerpt(message),
-        (_, None) => format!("the schema registry at {url} answers {status}"),
+        (_, None) => format!("the schema registry at {url} returned {status}"),
     };
     Err(SerdesError::Registry { status: status.as_u16(), error_code: error_code.unwrap_or(status.as_u16().into()), message })
 }

@@ -122,7 +122,7 @@ fn inter_instance(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::Result<usi
     let scheme = keys.renamed("inter.instance.protocol", "schema.registry.inter.instance.protocol");
     if let Some(name) = keys.text("inter.instance.listener.name") {
         let found = listeners.iter().position(|listener| listener.name.eq_ignore_ascii_case(&name));
-        return found.with_context(|| format!("inter.instance.listener.name is {name:?}, but listeners has none of that name"));
+        return found.with_context(|| format!("inter.instance.listener.name is {name:?}, but no listener has that name"));
     }
     let with = |scheme: &str| listeners.iter().rposition(|listener| listener.scheme().eq_ignore_ascii_case(scheme));
     match scheme {
@@ -169,7 +169,7 @@ fn settings(keys: &mut Keys) -> anyhow::Result<Settings> {
     let mut settings = Settings::default();
     if let Some(name) = keys.renamed("schema.compatibility.level", "avro.compatibility.level") {
         settings.default_level = Level::from_name(&name.to_ascii_uppercase()).with_context(|| {
-            format!("schema.compatibility.level is {name:?}; it takes NONE, or BACKWARD, FORWARD or FULL with or without _TRANSITIVE")
+            format!("schema.compatibility.level is {name:?}; it must be NONE, or BACKWARD, FORWARD or FULL with or without _TRANSITIVE")
         })?;
     }
     for (key, setting) in [

@@ -130,7 +130,7 @@ fn resolve(store: &Store, subject: &str, references: &[Reference], with_deleted:
                 return Err(format!("Conflicting reference versions for \"{name}\": version {first} and version {}", target.number));
             }
         } else if seen.len() == limits::DEPENDENCIES {
-            return Err(format!("the schema refers to more than {} others, which is the limit", limits::DEPENDENCIES));
+            return Err(format!("the schema exceeds the limit of {} referenced schemas", limits::DEPENDENCIES));
         } else {
             seen.insert(name, target.number);
             let dependency = Dependency { name: name.clone(), text: target.content.text.clone() };

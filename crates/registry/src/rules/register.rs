@@ -64,7 +64,7 @@ impl Registration {
         let (config, next) = (store.config(subject), store.next_version(subject));
         drop(store);
         let number = self.version.filter(|number| imports && *number > 0).or(next);
-        let number = number.ok_or_else(|| ApiError::not_permitted(format!("Subject {subject} has used the highest version number")))?;
+        let number = number.ok_or_else(|| ApiError::not_permitted(format!("Subject {subject} has run out of version numbers")))?;
 
         let mut content = self.content.clone();
         if !imports {
@@ -104,7 +104,7 @@ impl Registration {
         let version = Version {
             subject: subject.into(),
             number,
-            id: id.ok_or_else(|| ApiError::not_permitted(format!("The context of subject {subject} has used the highest id")))?,
+            id: id.ok_or_else(|| ApiError::not_permitted(format!("The context of subject {subject} has run out of schema ids")))?,
             guid: parsed.content.guid(),
             content: Arc::new(parsed.content),
             deleted: false,

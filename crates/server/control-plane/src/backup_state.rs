@@ -89,7 +89,7 @@ impl Backups {
         let problem = match &part {
             _ if !has_failed => return None,
             Part::Metadata => format!("cannot back up the metadata: {reason}"),
-            Part::Positions => format!("cannot back up where the partitions start and end: {reason}"),
+            Part::Positions => format!("cannot back up the partitions' start and end offsets: {reason}"),
             Part::Log(name) | Part::Unstable(name, _) => format!("cannot back up {name}: {reason}"),
         };
         if !has_problem(&due) {

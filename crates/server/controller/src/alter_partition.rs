@@ -125,7 +125,7 @@ fn log_rejections(broker_id: i32, response: &AlterPartitionResponse) {
     let mut refusals = codes.filter(|code| !matches!(code, ErrorCode::None | ErrorCode::NewLeaderElected));
     if let Some(first) = refusals.next() {
         let partitions = 1 + refusals.count();
-        tracing::info!(cause = first.name(), partitions, "refused the ISRs that broker {broker_id} asked for");
+        tracing::info!(cause = first.name(), partitions, "rejected ISR changes requested by broker {broker_id}");
     }
 }
 

@@ -184,7 +184,7 @@ impl Controller {
         if is_unknown(after) || (is_unknown(before) && !keeps_all) {
             let prefix = if name == COMPACTION_LAG { "log.cleaner" } else { "log" };
             return Some(Risk::Loss(format!(
-                "its {name} cannot change until the controllers' properties have the brokers' {prefix}.{name}"
+                "its {name} cannot change until the brokers' {prefix}.{name} is also set in the controllers' properties"
             )));
         }
         let old = if old.is_empty() { "an empty list" } else { old };
@@ -194,14 +194,14 @@ impl Controller {
 
 /// Suggests a fix. Topic values are checked for every broker, so only unlimited surely passes.
 fn advice_for_move(broker: i32, config: &str) -> String {
-    let advice = format!("Broker {broker} has that default; set {config} on the topic first.");
+    let advice = format!("The default comes from broker {broker}; set {config} on the topic first.");
     let keeps_all = match config {
         CLEANUP_POLICY => "an empty list",
         "retention.ms" | "retention.bytes" => "-1",
-        COMPACTION_LAG => "9223372036854775807 with as high a max.compaction.lag.ms",
+        COMPACTION_LAG => "9223372036854775807 with an equal max.compaction.lag.ms",
         _ => return advice,
     };
-    format!("{advice} If its present value is refused, {keeps_all} is accepted, but cannot be undone.")
+    format!("{advice} If the current value is rejected, {keeps_all} is accepted, but cannot be undone.")
 }
 
 fn broker_id(resource: &ConfigResource) -> Option<i32> {

@@ -233,7 +233,7 @@ impl Controller {
                 && resource.type_ == ConfigResourceType::Broker
                 && record.value.as_ref().is_some_and(|value| is_reference(value) && existing.get(&record.name) != Some(value))
             {
-                let text = format!("{} needs a plain value, because the controller resolves no reference.", record.name);
+                let text = format!("{} needs a plain value, because the controller does not resolve config provider references.", record.name);
                 return Err(ApiError::new(ErrorCode::InvalidConfig, text));
             }
             if record.name == CORDONED_LOG_DIRS

@@ -43,19 +43,19 @@ impl Decision {
     /// Describes the [first records](Controller::activation_records) of a controller.
     pub fn of_activation(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
         let change_kinds = ChangeSummary::of(&controller.image, records, false)?;
-        let cause = "the cluster begins as it was formatted".to_owned();
+        let cause = "bootstrapping the cluster from its formatted metadata".to_owned();
         Some(Decision { text: change_kinds.text(), cause, partitions: change_kinds.partitions, is_warning: false })
     }
 
     /// Describes the [elections](Controller::missed_elections) that a new controller makes up for.
     pub fn of_missed_elections(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
-        let cause = "the previous controller ended before it had elected them".to_owned();
+        let cause = "the previous controller stopped before electing these leaders".to_owned();
         Decision::of_activation(controller, records).map(|decision| Decision { cause, ..decision })
     }
 
     /// Describes the configs that a new controller [restores](Controller::reconcile_backups).
     pub fn of_restored_configs(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
-        let cause = "only their backup was left, because Apache Kafka or an older ottla dropped or deleted these configs".to_owned();
+        let cause = "restored from backup, because Apache Kafka or an older ottla dropped or deleted these configs".to_owned();
         Decision::of_activation(controller, records).map(|decision| Decision { cause, ..decision })
     }
 
@@ -72,8 +72,8 @@ impl Decision {
 
 fn cause(controller: &Controller, operation: &Operation, change_kinds: &ChangeSummary) -> String {
     let cause = match operation {
-        Operation::AlterPartition(request) => return format!("their leader, broker {}, reported who keeps up", request.broker_id),
-        Operation::AssignReplicasToDirs(request) => return format!("broker {} reported where its replicas are", request.broker_id),
+        Operation::AlterPartition(request) => return format!("the leader, broker {}, requested an ISR change", request.broker_id),
+        Operation::AssignReplicasToDirs(request) => return format!("broker {} reported its replicas' log directories", request.broker_id),
         Operation::Balance(_) => "the balancer (balancer.mode)",
         Operation::BrokerHeartbeat(request) => cause_in_heartbeat(request, change_kinds),
         Operation::BrokerRegistration(request) => cause_of_registration(controller, request),

@@ -227,7 +227,7 @@ fn pattern(text: &str) -> Result<Pattern, String> {
             '[' | '{' => depth += 1,
             ']' | '}' => depth -= 1,
             _ if depth == 0 && (!character.is_ascii() || ",; \t\"'`/#".contains(character)) => {
-                return Err(format!("no topic's name has {character:?}; expected one regular expression, such as orders|audit-.*"));
+                return Err(format!("topic names cannot contain {character:?}; expected one regular expression, such as orders|audit-.*"));
             }
             _ => {}
         }

@@ -237,7 +237,7 @@ impl<T> Future for Task<T> {
             Ok(Work::Ended(output)) => output.take().map_or(Poll::Pending, Poll::Ready),
             // The substitute wakes this task when it stops.
             Err(TryLockError::WouldBlock) => Poll::Pending,
-            Err(TryLockError::Poisoned(_)) => panic!("the task has panicked in its substitute"),
+            Err(TryLockError::Poisoned(_)) => panic!("the task has panicked in its fallback poller"),
         }
     }
 }

@@ -221,7 +221,7 @@ impl FetchStates {
         let name = followed.partition.topic_partition();
         // The first attempt often fails because the remote segment list lags slightly.
         if failures > 1 && failures.is_power_of_two() {
-            warn!("{name}: could not continue after the records in remote storage, trying again: {problem}");
+            warn!("{name}: failed to rebuild the log from remote storage, retrying: {problem}");
         }
         if cause == Cause::Moved {
             followed.partition.copy_state.failed();
@@ -286,7 +286,7 @@ impl FetchStates {
         match &error {
             PartitionAppendError::Log(_) => warn!("{name}: could not copy from broker {}, trying again: {error}", self.leader),
             PartitionAppendError::Refused(ErrorCode::TopicAuthorizationFailed) if followed.failures == 1 => {
-                warn!("{name}: broker {} does not say where its log starts; give the brokers Describe on the topic", self.leader);
+                warn!("{name}: broker {} did not return its log start offset; give the brokers Describe on the topic", self.leader);
             }
             PartitionAppendError::Refused(_) => debug!("{name}: broker {} rejected the replica fetch: {error}", self.leader),
         }

@@ -89,7 +89,7 @@ impl Context {
     async fn connection(&self, broker_id: i32, number: u32) -> Result<Connection, String> {
         let listener = &self.config.inter_broker_listener_name;
         let endpoint = self.host.image().cluster.broker(broker_id).and_then(|broker| broker.listener(listener).cloned());
-        let endpoint = endpoint.ok_or_else(|| format!("it has no listener {listener}"))?;
+        let endpoint = endpoint.ok_or_else(|| format!("the broker has no listener {listener}"))?;
         self.connections.connection(Purpose::Replication(number), &endpoint.host, endpoint.port).await.map_err(|error| error.to_string())
     }
 }

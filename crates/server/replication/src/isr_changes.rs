@@ -67,7 +67,7 @@ fn take_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartitionR
         result.clone().is_none_or(|result| partition.end_isr_change(change, result)).then(|| Arc::clone(partition))
     });
     if let Some(first) = repeated.first() {
-        warn!(partitions = repeated.len(), first = %first.topic_partition(), "the controller has not changed some ISRs, asking again");
+        warn!(partitions = repeated.len(), first = %first.topic_partition(), "the controller did not apply some ISR changes, retrying");
     }
     for partition in &repeated {
         host.want_isr_change(partition.topic_partition());

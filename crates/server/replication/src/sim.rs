@@ -490,7 +490,7 @@ impl Sim {
             }
         }
         let ends: Vec<_> = self.brokers.iter().map(|broker| (broker.log.end(), broker.log.high_watermark)).collect();
-        panic!("still not settled: {:?}, ends {ends:?}", self.registered());
+        panic!("replicas did not converge: {:?}, log end offsets {ends:?}", self.registered());
     }
 }
 

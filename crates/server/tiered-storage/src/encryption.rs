@@ -49,7 +49,7 @@ impl Keys {
             let path = setting(&format!("encryption.key.pairs.{id}.private.key.file"))?;
             let der = read_pem(path)?;
             let private = PrivateKey::from_pkcs8_der(&der).ok().or_else(|| PrivateKey::from_pkcs1_der(&der).ok());
-            let private = private.ok_or_else(|| format!("{path} is not an RSA private key without a password"))?;
+            let private = private.ok_or_else(|| format!("{path} is not an unencrypted RSA private key"))?;
             // The plug-in would encrypt with a public key that does not fit, and nobody could read
             // the result.
             if let Ok(public) = setting(&format!("encryption.key.pairs.{id}.public.key.file"))
@@ -91,7 +91,7 @@ impl Keys {
     pub fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, RemoteError> {
         let damaged = |reason: &str| RemoteError::Damaged { object: name.to_owned(), reason: reason.to_owned() };
         let rest = sealed.strip_prefix(SEALED).ok_or_else(|| damaged("it is not encrypted"))?;
-        let end = rest.iter().take(8192).position(|byte| *byte == b'\n').ok_or_else(|| damaged("it has no data key"))?;
+        let end = rest.iter().take(8192).position(|byte| *byte == b'\n').ok_or_else(|| damaged("the object has no data key"))?;
         let key = DataKey::from_wrapped(Some(self), name, &String::from_utf8_lossy(&rest[..end]), name.as_bytes().to_vec())?;
         key.decrypt(&rest[end + 1..]).map_err(damaged)
     }
@@ -106,7 +106,7 @@ fn read_pem(path: &str) -> Result<Vec<u8>, String> {
     let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read the key file {path}: {error}"))?;
     let lines = text.lines().map(str::trim).skip_while(|line| !line.starts_with("-----BEGIN")).skip(1);
     let content: String = lines.take_while(|line| !line.starts_with("-----END")).collect();
-    STANDARD.decode(content).ok().filter(|der| !der.is_empty()).ok_or_else(|| format!("{path} is not a PEM file without a password"))
+    STANDARD.decode(content).ok().filter(|der| !der.is_empty()).ok_or_else(|| format!("{path} is not an unencrypted PEM file"))
 }
 
 /// The key of one segment, with the additional data that each of its chunks authenticates.
@@ -157,7 +157,7 @@ impl DataKey {
     }
 
     pub(crate) fn decrypt_into<'a>(&self, chunk: &[u8], plain: &'a mut Vec<u8>) -> Result<&'a [u8], &'static str> {
-        const INVALID: &str = "the encrypted bytes do not match their tag";
+        const INVALID: &str = "decryption failed: authentication tag mismatch";
         let (nonce, rest) = chunk.split_first_chunk::<NONCE_LEN>().ok_or(INVALID)?;
         plain.clear();
         plain.extend_from_slice(rest);
@@ -169,7 +169,7 @@ impl DataKey {
 
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], RemoteError> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|error| RemoteError::Key(format!("the system gives no random bytes: {error}")))?;
+    getrandom::fill(&mut bytes).map_err(|error| RemoteError::Key(format!("failed to get random bytes from the operating system: {error}")))?;
     Ok(bytes)
 }
 

@@ -119,14 +119,14 @@ impl Manifest {
     /// Parses a manifest. An error is the reason why it is damaged.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Manifest, String> {
         let manifest: json::Manifest = serde_json::from_slice(bytes)
-            .map_err(|error| format!("it is not a manifest: {:.200}", error.to_string().replace(char::is_control, " ")))?;
+            .map_err(|error| format!("invalid manifest: {:.200}", error.to_string().replace(char::is_control, " ")))?;
         let described = manifest.remote_log_segment_metadata;
         // Either field enables the CRC check, so one flipped bit in a name cannot disable it.
         if described.ottla.is_some() || described.ottla_crc.is_some() {
             let (covered, rest) = bytes.split_at(bytes.len().saturating_sub(ending(&[]).len()));
             require(rest == ending(covered).as_bytes(), "its CRC is wrong")?;
         }
-        require(manifest.version == "1", "its version is unknown")?;
+        require(manifest.version == "1", "unknown manifest version")?;
         let encryption = match manifest.encryption {
             Some(key) => Some(Encryption { wrapped_key: key.data_key, aad: decode(&key.aad)? }),
             None => None,
@@ -150,7 +150,7 @@ impl Manifest {
             custom_metadata: None,
             txn_index_empty: index_sizes[4] == 0,
         };
-        require((0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX, "its offsets are impossible")?;
+        require((0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX, "the manifest has invalid offsets")?;
         require(epochs_ascend(&segment.leader_epochs), "its leader epochs are out of order")?;
         Ok(Manifest { segment, chunks, index_sizes, encryption, additions })
     }
@@ -185,7 +185,7 @@ fn chunks_to_json(index: &ChunkIndex) -> json::Chunks {
 }
 
 fn chunks_from_json(json: json::Chunks, is_compressed: bool, is_encrypted: bool) -> Result<ChunkIndex, String> {
-    const MISFIT: &str = "the sizes of its chunks are impossible";
+    const MISFIT: &str = "the manifest has invalid chunk sizes";
     let (chunk_size, file_size) = (json.original_chunk_size, json.original_file_size);
     require(chunk_size > 0 && chunk_size.max(file_size) <= i32::MAX as u64, MISFIT)?;
     let overhead = if is_encrypted { encryption::OVERHEAD as u64 } else { 0 };
@@ -205,7 +205,7 @@ fn index_sizes(json: json::Indexes) -> Result<[u32; 5], String> {
     let (mut sizes, mut position) = ([0; 5], 0);
     let places = [json.offset, json.timestamp, json.producer_snapshot, json.leader_epoch].into_iter().chain(json.transaction);
     for (size, place) in sizes.iter_mut().zip(places) {
-        require(place.position == position, "its indexes do not follow each other")?;
+        require(place.position == position, "the manifest's index ranges are not contiguous")?;
         *size = place.size;
         position += u64::from(place.size);
     }
@@ -214,7 +214,7 @@ fn index_sizes(json: json::Indexes) -> Result<[u32; 5], String> {
 
 fn additions_from_json(json: &json::Additions, chunk_count: u64) -> Result<Additions, String> {
     let crcs = decode(&json.chunk_crcs)?;
-    require(crcs.len() as u64 == 4 * chunk_count, "it does not have one CRC for each chunk")?;
+    require(crcs.len() as u64 == 4 * chunk_count, "the manifest must have one CRC per chunk")?;
     Ok(Additions {
         chunk_crcs: crcs.as_chunks::<4>().0.iter().copied().map(u32::from_be_bytes).collect(),
         index_crcs: json.index_crcs,

@@ -82,7 +82,7 @@ pub async fn write(storage: &RemoteStorage, marker: &Marker, condition: Conditio
 pub async fn owner(storage: &RemoteStorage) -> Result<Option<String>, RemoteError> {
     match read(storage).await?.0 {
         MarkerState::Nothing => Ok(None),
-        MarkerState::Damaged(_) => Err(RemoteError::Damaged { object: url(storage), reason: "it is not a valid marker".to_owned() }),
+        MarkerState::Damaged(_) => Err(RemoteError::Damaged { object: url(storage), reason: "invalid ownership marker".to_owned() }),
         MarkerState::Marker(marker) => Ok(Some(marker.cluster_id)),
     }
 }

@@ -96,7 +96,7 @@ impl Event {
             txn_index_empty: record.txn_index_empty,
         };
         if !is_possible(&segment) {
-            return Err(format!("segment {} has impossible offsets or epochs", segment.id));
+            return Err(format!("segment {} has invalid offsets or leader epochs", segment.id));
         }
         Ok(Event { segment, state: SegmentState::from_id(record.remote_log_segment_state)?, is_update: false })
     }
@@ -145,7 +145,7 @@ impl Event {
                 event_timestamp_ms: it.event_timestamp_ms,
                 segment_leader_epochs: it.leader_epochs.iter().map(epoch).collect(),
                 segment_size_in_bytes: size
-                    .ok_or_else(|| format!("the segment at {} has no epoch or an impossible size", it.start_offset))?,
+                    .ok_or_else(|| format!("the segment at {} has no leader epoch or an invalid size", it.start_offset))?,
                 custom_metadata: it.custom_metadata.clone(),
                 remote_log_segment_state: self.state as i8,
                 txn_index_empty: it.txn_index_empty,

@@ -247,7 +247,7 @@ impl RemoteStorage {
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, RemoteError> {
     tokio::task::spawn_blocking(work)
         .await
-        .map_err(|error| RemoteError::Unavailable(format!("work on a remote segment has stopped: {error}")))
+        .map_err(|error| RemoteError::Unavailable(format!("a remote segment task failed: {error}")))
 }
 
 /// Returns the plug-in's settings in a broker's properties, or all properties if none has their

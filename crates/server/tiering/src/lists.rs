@@ -278,7 +278,7 @@ async fn create(tiering: &Tiering) {
     for failures in 0..u32::MAX {
         let created = tiering.metadata_topic.create(METADATA_TOPIC, settings.partitions, settings, &configs).await;
         if let Some(problem) = created.err().filter(|_| failures >= QUIET_FAILURES) {
-            tiering.warnings.warn_limited("tiered storage cannot begin", &problem);
+            tiering.warnings.warn_limited("failed to start tiered storage", &problem);
             *lists.creation_problem.lock() = Some(problem);
         }
         sleep(tiering.pause_after(failures.min(4))).await;

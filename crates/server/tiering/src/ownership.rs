@@ -214,7 +214,7 @@ impl Tiering {
                 }
             }
         }
-        Err(format!("the store does not keep what is written to {}", marker::url(self.storage())))
+        Err(format!("the remote store did not persist the write to {}", marker::url(self.storage())))
     }
 
     /// A directory cannot be listed before it is a store, so a cluster that has never claimed one creates it.

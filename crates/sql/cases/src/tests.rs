@@ -131,7 +131,7 @@ fn a_file_without_readable_cases_is_an_error_and_not_a_success() {
         ("a.json", r#"{"tests": []}"#, "there is no test case"),
         ("a.json", r#"{"tests": [{"name": "n", "statements": ["A;"], "outputs": [{"topic": "t"}]}]}"#, "outputs[0]: the field 'value'"),
         ("a.sql", "SHOW STREAMS;", "it has no --@test"),
-        ("a.sql", "SHOW STREAMS;\n--@test: t", "line 1 stands before"),
+        ("a.sql", "SHOW STREAMS;\n--@test: t", "line 1 comes before"),
         ("a.sql", "--@test: t\n--@expected.mesage: x", "line 2: there is no directive"),
     ];
     for (name, text, part) in files {

@@ -15,7 +15,7 @@ pub(crate) fn run(session: &mut Session, options: &Options, paths: &[String]) ->
     options.conflict("outputs", &["filter"])?;
     let (is_ksql, mut written) = (options.has("as-ksql"), Ok(()));
     let has_failed = if let Some(outputs) = options.value("outputs")? {
-        let [statements] = paths else { return Err(Usage::new("--outputs goes with one file of statements").into()) };
+        let [statements] = paths else { return Err(Usage::new("--outputs requires exactly one SQL file").into()) };
         ottla_sql_cases::run_files(Path::new(statements), options.value("inputs")?.map(Path::new), Path::new(outputs)).map(|outcome| {
             written = print(session, &outcome, is_ksql, true);
             matches!(outcome.verdict, CaseStatus::Failed(_))

@@ -121,12 +121,12 @@ fn shell(options: &Options) -> Result<Action<'_>, Usage> {
     urls.extend(options.values("url"));
     statements.extend(options.values("execute"));
     if urls.len() > 1 {
-        return Err(Usage::new("name only one server"));
+        return Err(Usage::new("specify only one server URL"));
     }
     match statements[..] {
         [_, _, ..] => Err(Usage::new("put all statements into one pair of quotes, as in: ottla sql 'SELECT * FROM orders'")),
         [word] if word.ends_with(".sql") && !word.contains(' ') => {
-            Err(Usage(format!("a file of statements goes after --file: --file {word}")))
+            Err(Usage(format!("use --file to run a SQL file: --file {word}")))
         }
         _ => Ok(Action::Shell { url: urls.pop(), statements: statements.pop() }),
     }

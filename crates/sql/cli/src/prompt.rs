@@ -124,7 +124,7 @@ fn run_repl(shell: &mut Shell, backend: &RefCell<Backend>, runtime: &Runtime) ->
         if editor.add_history_entry(typed.trim())?
             && let Some(Err(error)) = history.as_ref().map(|history| history.add(typed.trim()))
         {
-            shell.screen.warn(&format!("the history of this session is not kept: {error}"))?;
+            shell.screen.warn(&format!("failed to save the shell history: {error}"))?;
             history = None;
         }
         let mut backend = backend.borrow_mut();

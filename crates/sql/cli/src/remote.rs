@@ -57,7 +57,7 @@ impl Remote {
             tls.extend([("location", path), ("type", "PEM")].map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())));
         }
         let url = match url.trim().trim_end_matches('/') {
-            url if url.contains('@') => return Err(Usage::new("give the login with --user and a password, not in the URL").into()),
+            url if url.contains('@') => return Err(Usage::new("pass credentials with --user and a password, not in the URL").into()),
             url if url.contains("://") => url.to_owned(),
             address => format!("{}://{address}", if tls.is_empty() { "http" } else { "https" }),
         };
@@ -141,7 +141,7 @@ impl Remote {
                 let place = number("line").zip(number("column")).and_then(|(line, column)| diagnostic::place_at(statement, line, column));
                 SqlError { message: message.to_owned(), place: place.or_else(|| diagnostic::place_in(message, statement)) }.into()
             }
-            (_, None) => Failure::new(format!("{} answers with HTTP {status}, and not as a SQL server does", self.url))
+            (_, None) => Failure::new(format!("{} returned HTTP {status} and does not appear to be a SQL server", self.url))
                 .advise("check the URL")
                 .into(),
         }
@@ -224,7 +224,7 @@ impl Remote {
             for part in data.split_inclusive(|byte| *byte == b'\n') {
                 line.extend_from_slice(part);
                 if line.len() > MAX_LINE_BYTES {
-                    return Err(anyhow!("{} sends a row of more than {} MiB", self.url, MAX_LINE_BYTES >> 20));
+                    return Err(anyhow!("{} sent a row larger than {} MiB", self.url, MAX_LINE_BYTES >> 20));
                 }
                 if line.ends_with(b"\n") && !self.take_line(screen, &std::mem::take(&mut line), is_print.then_some(&mut printed))? {
                     return Ok(());
@@ -242,7 +242,7 @@ impl Remote {
             return Ok(true);
         }
         let Some(printed) = printed else {
-            return show(screen, &entry(line).ok_or_else(|| anyhow!("{} sends a row that is not JSON", self.url))?);
+            return show(screen, &entry(line).ok_or_else(|| anyhow!("{} sent a row that is not JSON", self.url))?);
         };
         // An error that comes after the status is the last line.
         if let Ok(error) = serde_json::from_slice::<Value>(line)

@@ -112,7 +112,7 @@ impl<'a> Shell<'a> {
             _ = interrupt.recv() => return Ok(StepOutcome::Stopped(Exit::INTERRUPTED)),
         };
         if topics.is_some() {
-            self.screen.notice("the server on this machine has no such stream or table, so the answer is from the topic")?;
+            self.screen.notice("the local server has no such stream or table, so the answer is from the topic")?;
         }
         let backend = topics.as_mut().unwrap_or(backend);
         *shown = backend.as_sent(&filled);
@@ -240,7 +240,7 @@ impl<'a> Shell<'a> {
                 screen.spool = Some(file);
             }
             ("RUN SCRIPT", [_, ..]) if self.nesting == MAX_NESTING => {
-                return Err(Failure::new(format!("scripts run each other more than {MAX_NESTING} deep")).into());
+                return Err(Failure::new(format!("scripts are nested more than {MAX_NESTING} deep")).into());
             }
             ("RUN SCRIPT", [_, ..]) => {
                 let text = script::read(operand)?;

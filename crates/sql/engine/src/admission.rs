@@ -197,8 +197,8 @@ fn check_stores(query: &PersistentQuery, situation: StatementEnv<'_>) -> SqlResu
         let subject = subject(&topic.name, Part::Value);
         registry(situation, &topic.name, &topic.value_format)?.check(&subject, &schema).map_err(|error| {
             SqlError::new(format!(
-                "Query is not upgradeable, because the Schema Registry does not take the new columns of its state. \
-                 Set the compatibility of the subject {subject} to NONE, or create a table with another name. {error}"
+                "Query is not upgradeable, because the Schema Registry rejects the new state store schema. Set the compatibility of \
+                 the subject {subject} to NONE, or create a table with another name. {error}"
             ))
         })?;
     }

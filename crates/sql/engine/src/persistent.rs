@@ -70,7 +70,7 @@ impl PersistentQuery {
         let longest = |topic: &QueryTopic| format!("{}-subscription-registration", topic.name);
         let problem = query.internal_topics().iter().find_map(|topic| topic_name::validate(&longest(topic)).err());
         problem.map_or(Ok(query), |problem| {
-            Err(SqlError::new(format!("The query cannot name its internal topics. Choose a shorter name. {problem}")))
+            Err(SqlError::new(format!("Invalid internal topic name for this query. Choose a shorter name. {problem}")))
         })
     }
 

@@ -65,7 +65,7 @@ impl<'a> Context<'a> {
     fn spend(&mut self, bytes: usize) -> Outcome<()> {
         self.work = self.work.saturating_add(bytes);
         if self.work > MAX_WORK_BYTES {
-            fail!("The expression reads and makes more than the limit of {} MiB for one row", MAX_WORK_BYTES >> 20);
+            fail!("The expression processes more than the limit of {} MiB for one row", MAX_WORK_BYTES >> 20);
         }
         self.meter.step(self.budget, bytes).map_err(|over| self.exceed(over))
     }

@@ -90,7 +90,7 @@ pub(crate) fn check_type(sql_type: &SqlType) -> SqlResult<()> {
     while let Some(next) = pending.pop() {
         parts += 1;
         if parts > MAX_TYPE_PARTS {
-            return Err(SqlError::new(format!("The type of this expression has more than {MAX_TYPE_PARTS} parts.")));
+            return Err(SqlError::new(format!("The type of this expression is too complex: more than {MAX_TYPE_PARTS} parts.")));
         }
         match next {
             SqlType::Array(item) => pending.push(item),

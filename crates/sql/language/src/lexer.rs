@@ -102,7 +102,7 @@ pub(crate) fn lookalike(token: &Token<'_>) -> Option<(&'static str, &'static str
     Some(match token.text.chars().next().filter(|_| token.kind == TokenKind::Unknown)? {
         '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "Replace it with an ordinary space."),
         '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' => ("invisible", "Delete it."),
-        '\u{2018}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{b4}' => ("a typographic quote", "Write ' around a text, and \" around a name."),
+        '\u{2018}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{b4}' => ("a typographic quote", "Use ' for strings and \" for identifiers."),
         '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", "Write - instead."),
         other if other.is_whitespace() => ("an unusual space", "Replace it with an ordinary space."),
         _ => return None,

@@ -92,7 +92,7 @@ impl Budgets {
         files.0.push(taken.ok_or_else(|| {
             let (needed, free, all) = (demand.files(), self.free_files.available_permits(), self.open_files);
             let cause = format!("The query needs up to {needed} open files, and only {free} of {all} are free");
-            ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. End a query, or raise the limit of open files, which {OPEN_FILES} follows."))
+            ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. Terminate a query, or raise the open file limit, from which {OPEN_FILES} is derived."))
         })?);
         Ok(())
     }
@@ -102,8 +102,8 @@ impl Budgets {
         let mut files = FilePermits::default();
         self.take_files(&mut files, demand)?;
         files.1 = Some(self.client_files.take(client, demand.files()).ok_or_else(|| {
-            let cause = format!("Your queries would need more than the {} open files of one client", self.client_files.for_one());
-            ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. End a query, or raise the limit of open files, which {OPEN_FILES} follows."))
+            let cause = format!("Your queries would exceed the per-client limit of {} open files", self.client_files.for_one());
+            ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. Terminate a query, or raise the open file limit, from which {OPEN_FILES} is derived."))
         })?);
         Ok(files)
     }
@@ -112,8 +112,8 @@ impl Budgets {
     pub(crate) fn waiting_row(&self, client: &ClientKey, bytes: usize) -> Result<(Charge, Share), ApiError> {
         let charge = self.client_rows.charge(bytes).map_err(|over| self.refusal(&over))?;
         let share = self.waiting_rows.take(client, bytes).ok_or_else(|| {
-            let cause = format!("The large rows that wait for you take more than {} bytes", self.waiting_rows.for_one());
-            ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. Read your other queries, or raise {LARGE_ROWS_BYTES}."))
+            let cause = format!("Unread large rows buffered for this client exceed {} bytes", self.waiting_rows.for_one());
+            ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. Consume the results of your other queries, or raise {LARGE_ROWS_BYTES}."))
         })?;
         Ok((charge, share))
     }

@@ -59,8 +59,9 @@ impl CommandTopic {
         let was_deleted = |leftover| {
             let prefix = config.query_prefix();
             anyhow!(
-                "the command topic {name} is gone or empty, but {leftover} is left of its queries, and new ones would inherit that state; \
-                 restore the topic, choose another ksql.service.id, or delete the groups and topics that begin with {prefix}"
+                "the command topic {name} is gone or empty, but {leftover} remains from earlier queries, and new queries would \
+                 inherit that state; restore the topic, choose another ksql.service.id, or delete the groups and topics that begin \
+                 with {prefix}"
             )
         };
         if kafka.describe(&name).await.with_context(cannot_open)?.is_none() {
@@ -161,7 +162,7 @@ impl CommandTopic {
                 Some(trouble) if is_broken => error!("{trouble}. Queries keep running, but this server accepts no more changes"),
                 // The first failure is often only a change of the partition's leader.
                 Some(trouble) if failures == 2 && !self.ledger().is_terminated => warn!("{trouble}"),
-                None if failures > 2 => info!("Reading the command topic {name} again"),
+                None if failures > 2 => info!("Resumed reading the command topic {name}"),
                 _ => {}
             }
             failures = if trouble.is_some() { failures.saturating_add(1) } else { 0 };
@@ -227,10 +228,10 @@ impl CommandTopic {
         };
         self.ledger().outcome_of(&token).ok_or_else(|| {
             let cause =
-                read.err().map_or_else(|| "The statement did not come back from the command topic".to_owned(), |error| error.message);
+                read.err().map_or_else(|| "Failed to read the statement back from the command topic".to_owned(), |error| error.message);
             ApiError::new(
                 BEHIND,
-                format!("{}. The statement may still take effect: look before you send it again.", cause.trim_end_matches('.')),
+                format!("{}. The statement may still take effect: check before retrying.", cause.trim_end_matches('.')),
             )
         })
     }

@@ -248,12 +248,12 @@ fn connect(keys: &mut Keys, forwards_credentials: bool) -> anyhow::Result<Option
     let user = match keys.text(SOURCE).map(|source| source.to_ascii_uppercase()).as_deref() {
         None | Some("NONE") => keys.text(CONNECT_USER),
         Some("FILE") => {
-            let file = keys.text(FILE).with_context(|| format!("{SOURCE} is FILE, but {FILE} names none"))?;
+            let file = keys.text(FILE).with_context(|| format!("{SOURCE} is FILE, but {FILE} is not set"))?;
             let entries = properties::parse(&read_text(Path::new(&file)).map_err(anyhow::Error::msg)?)?;
             let both = entries.get("username").zip(entries.get("password"));
             Some(both.map(|(user, password)| format!("{user}:{password}")).with_context(|| format!("{file} needs username and password"))?)
         }
-        Some(other) => bail!("{SOURCE} is {other:?}; it takes NONE or FILE"),
+        Some(other) => bail!("{SOURCE} must be NONE or FILE, not {other:?}"),
     };
     let tls = keys.take(&|key| key.strip_prefix("ksql.connect.").filter(|key| key.starts_with("ssl.")));
     let tls = (!tls.is_empty()).then(|| ClientTls::new(&tls.into_iter().collect())).transpose().context("in ksql.connect.ssl.*")?;

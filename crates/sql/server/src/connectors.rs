@@ -98,7 +98,7 @@ impl ConnectClient<'_> {
                 FORBIDDEN,
                 format!("{doing}: Connect rejected your credentials. Request an account there, or ask the operator to set {CONNECT_USER}."),
             )),
-            status => Err(failed(&format!("it answers {status}: {}", body["message"].as_str().unwrap_or("this is not Connect's JSON")))),
+            status => Err(failed(&format!("it answers {status}: {}", body["message"].as_str().unwrap_or("invalid JSON response from Connect")))),
         }
     }
 

@@ -100,7 +100,7 @@ impl PeerResponse {
 /// Extracts an error message from an unexpected line.
 fn error_message(line: &[u8]) -> String {
     let error: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
-    let message = error["message"].as_str().unwrap_or("its answer does not have the columns of this query");
+    let message = error["message"].as_str().unwrap_or("the response does not match the query's columns");
     let cause = message.trim_start_matches("Unable to execute pull query: ").split(". Try again").next().unwrap_or_default();
     cause.trim_end_matches('.').to_owned()
 }

@@ -97,7 +97,7 @@ impl Lines {
                 return Ok(Some(std::mem::replace(&mut self.rest, rest)));
             }
             if self.rest.len() > MAX_LINE_BYTES {
-                return Err(ApiError::new(BAD_REQUEST, format!("A line may have {MAX_LINE_BYTES} bytes.")));
+                return Err(ApiError::new(BAD_REQUEST, format!("A line must not exceed {MAX_LINE_BYTES} bytes.")));
             }
         }
         Ok(Some(std::mem::take(&mut self.rest)).filter(|rest| !rest.is_empty()))

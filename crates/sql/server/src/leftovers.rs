@@ -31,7 +31,7 @@ pub(crate) async fn remove(kafka: &Kafka, registry: Option<Arc<dyn SchemaRegistr
         }
         sleep(PAUSES.exact(attempt)).await;
     }
-    warn!("Could not delete the group {application} with its topics: {problem}. The next start tries again");
+    warn!("Failed to delete the group {application} and its topics: {problem}. Will retry at the next startup");
 }
 
 async fn try_to_remove(

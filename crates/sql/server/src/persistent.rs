@@ -392,7 +392,7 @@ async fn attempt(
             ended = streams.ended() => return ended.and(Err(StreamsError::State("the application has stopped".to_owned()))),
             () = recovers => {}
             changed = desired_rx.changed() => if changed.is_err() {
-                return Err(StreamsError::State("the server has gone".to_owned()));
+                return Err(StreamsError::State("the server has shut down".to_owned()));
             },
         }
     }
@@ -406,7 +406,7 @@ async fn attempt(
         never = giving_up => never,
     };
     if let Err(error) = stopped {
-        warn!("The query {} has ended without its last commit: {error}", query.id);
+        warn!("The query {} failed to commit while stopping: {error}", query.id);
     }
     Ok(())
 }

@@ -43,7 +43,7 @@ impl ForwardedPart {
         let property = |name| arguments.request_properties.as_ref()?.get(name);
         let Some(list) = property(PARTITIONS) else { return Ok(None) };
         let numbers = list.as_str().and_then(|list| list.split(',').map(|number| number.parse().ok()).collect());
-        let partitions = numbers.ok_or_else(|| ApiError::new(BAD_REQUEST, format!("{PARTITIONS} must be numbers between commas.")))?;
+        let partitions = numbers.ok_or_else(|| ApiError::new(BAD_REQUEST, format!("{PARTITIONS} must be a comma-separated list of numbers.")))?;
         Ok(Some(ForwardedPart { partitions, application: property(APPLICATION).and_then(|it| it.as_str()).map(str::to_owned) }))
     }
 }
@@ -72,7 +72,7 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<ForwardedPa
     let mut remote = BTreeMap::<String, Vec<i32>>::new();
     let local = match share {
         Some(share) if share.application.as_ref().is_some_and(|wanted| *wanted != application(node, pull)) => {
-            return Err(unavailable("another query keeps its table of that name"));
+            return Err(unavailable("the table is materialized by a different query on this server"));
         }
         Some(share) => share.partitions,
         None => {
@@ -83,7 +83,7 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<ForwardedPa
             }
             for owner in owners.iter().filter(|owner| !owner.is_local) {
                 let active =
-                    owner.active.as_ref().ok_or_else(|| unavailable(format_args!("partition {} has no server now", owner.partition)))?;
+                    owner.active.as_ref().ok_or_else(|| unavailable(format_args!("partition {} is not assigned to any server", owner.partition)))?;
                 remote.entry(active.to_string()).or_default().push(owner.partition);
             }
             owners.iter().filter(|owner| owner.is_local).map(|owner| owner.partition).collect()

@@ -122,7 +122,7 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQue
     let streams = if query.ends { streams.until_end() } else { streams.without_group() }.start().await.map_err(refusal)?;
     // The header tells the client that the query sees every record from now on.
     if !query.ends {
-        let late = |_| ApiError::new(NOT_READY, "The query could not begin to read its topics in time.");
+        let late = |_| ApiError::new(NOT_READY, "Timed out waiting for the query to start reading its topics.");
         timeout(node.config.command_timeout, streams.running()).await.map_err(late)?.map_err(refusal)?;
     }
     slot.transient.set_running();

@@ -189,7 +189,8 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     let Some((BoundPorts { listeners, urls, scheme, address, peers }, (commands, position))) = loaded else {
         if kafka.describe(&config.command_topic()).await?.is_some() {
             bail!(
-                "the service {} has a command topic, and the file's queries would share state with its; choose another ksql.service.id",
+                "the service {} has a command topic, whose queries would share state with those in the queries file; choose another \
+                 ksql.service.id",
                 config.service_id
             );
         }

@@ -142,7 +142,7 @@ impl Session {
             Statement::Define { name, value } => {
                 self.defined_bytes += value.len();
                 if self.defined_bytes > MAX_VARIABLES_BYTES {
-                    return Err(ApiError::new(BAD_STATEMENT, format!("The variables of a request may have {MAX_VARIABLES_BYTES} bytes.")));
+                    return Err(ApiError::new(BAD_STATEMENT, format!("The variables of a request must not exceed {MAX_VARIABLES_BYTES} bytes.")));
                 }
                 self.variables.define(name, value);
             }
@@ -159,7 +159,7 @@ pub(crate) fn statements_of(script: &str) -> Result<Vec<StatementText<'_>>> {
     if pieces.len() > MAX_STATEMENTS {
         return Err(ApiError::new(
             BAD_REQUEST,
-            format!("A request may have {MAX_STATEMENTS} statements, and this one has {}.", pieces.len()),
+            format!("A request may have at most {MAX_STATEMENTS} statements, but this one has {}.", pieces.len()),
         ));
     }
     // Statements with variables, as in `LIMIT ${n}`, may parse only after substitution.

@@ -37,7 +37,7 @@ pub(crate) async fn answer(node: &Arc<Node>, body: &[u8], caller: Caller) -> Res
 
 async fn read_and_run(node: &Arc<Node>, body: &[u8], caller: Caller) -> Result<Value> {
     let arguments: Arguments = read_body(body)?;
-    let script = arguments.sql.as_deref().ok_or_else(|| ApiError::new(BAD_REQUEST, "The request needs its statements as \"ksql\"."))?;
+    let script = arguments.sql.as_deref().ok_or_else(|| ApiError::new(BAD_REQUEST, "The request must contain statements in the \"ksql\" field."))?;
     if let Some(offset) = arguments.command_sequence_number {
         node.commands.await_offset(offset).await?;
     }
@@ -214,7 +214,7 @@ async fn carry_out(node: &Arc<Node>, statement: Statement, text: &str, session: 
             assertions::topic(node, &topic, exists, &properties, timeout).await?
         }
         Statement::AssertSchema { subject, id, exists, timeout } => assertions::schema(node, caller, subject, id, exists, timeout).await?,
-        _ => return Err(ApiError::new(BAD_STATEMENT, "Only a shell or a test file may hold this statement.")),
+        _ => return Err(ApiError::new(BAD_STATEMENT, "This statement is only allowed in the shell or in a test file.")),
     }))
 }
 
@@ -335,7 +335,7 @@ async fn store(node: &Arc<Node>, text: &str, session: &Session, performed: &mut 
             return Ok(StoreOutcome::Accepted { plan, offset, applied });
         }
     }
-    Err(ApiError::of_status(hyper::StatusCode::SERVICE_UNAVAILABLE, "Other servers kept writing statements first. Try again."))
+    Err(ApiError::of_status(hyper::StatusCode::SERVICE_UNAVAILABLE, "The statement repeatedly conflicted with writes from other servers. Try again."))
 }
 
 /// Deletes the topics created for a rejected statement, unless the winning statement uses them.

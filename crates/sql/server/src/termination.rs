@@ -58,7 +58,7 @@ pub(crate) async fn terminate(node: &Arc<Node>, body: &[u8], caller: &Caller) ->
     };
     node.persistent.await_removals().await;
     let failed =
-        |error: &dyn std::fmt::Display| ApiError::new(SERVER_ERROR, format!("The service was terminated, but not all was deleted: {error}"));
+        |error: &dyn std::fmt::Display| ApiError::new(SERVER_ERROR, format!("The service was terminated, but cleanup failed: {error}"));
     for (topic, parts) in topics_to_delete(&node.view().engine, &patterns) {
         node.kafka.delete(&topic).await.map_err(|error| failed(&error))?;
         let Some(registry) = node.registry_of(caller)? else { continue };

@@ -96,7 +96,7 @@ impl Frame {
                 values.find(|value| !matches!(value, Ok(Value::Null))).unwrap_or(Ok(Value::Null))
             }
             (Kind::Lambda(iteration), [array, rest @ .., body]) => self.iterate(*iteration, array, rest.first(), body),
-            _ => Err("A subquery cannot stand in a lambda. Select its result in a WITH, and use that column.".to_owned()),
+            _ => Err("A subquery is not allowed in a lambda. Select its result in a WITH, and use that column.".to_owned()),
         }
     }
 

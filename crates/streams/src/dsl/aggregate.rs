@@ -300,7 +300,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
 
 fn join_change(new: Option<Vec<u8>>, old: Option<Vec<u8>>, out: &mut Vec<u8>) -> Flow<bool> {
     let flag = match (&new, &old) {
-        (None, None) => return Err("the format has written a row of a table as null".into()),
+        (None, None) => return Err("a table row was unexpectedly serialized as null".into()),
         (None, Some(_)) => 0,
         (Some(_), None) => 1,
         (Some(new), Some(_)) => {

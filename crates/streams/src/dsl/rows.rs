@@ -67,7 +67,7 @@ impl<K: Data, V: Data> TypedStore<K, V> {
         } else if options.history_ms.is_some() && kind != StoreKind::Versioned {
             builder.refuse(format!("{name} cannot be versioned: only table_in, to_table and materialize keep versions"));
         } else if options.source_as_changelog {
-            builder.refuse(format!("only the store of table_in can use its source as its changelog, and {name} is another"));
+            builder.refuse(format!("only the store of table_in can use its source as its changelog, and {name} is not such a store"));
         } else if options.if_needed {
             builder.refuse(format!("{name} is always needed, so it cannot have the option if_needed"));
         }

@@ -186,7 +186,7 @@ impl<K: Data, V: Data> Table<Windowed<K>, V> {
             self.changes
                 .app
                 .builder()
-                .refuse(format!("{name} does not know when windows close, because no aggregation in windows feeds it"));
+                .refuse(format!("{name} does not know when windows close, because it has no upstream windowed aggregation"));
         }
         let (grace_ms, end_is_outside) = self.grace_ms.unwrap_or_default();
         let early_ms = i64::from(!end_is_outside);

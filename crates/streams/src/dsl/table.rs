@@ -219,7 +219,7 @@ impl Topology {
         let (table, rows) = self.source(topic, global, Some, |_| None).stored(store, |value| value);
         let mut builder = self.builder();
         if reuses_source && by_content {
-            builder.refuse(format!("{name} has its timestamps in its content, so it cannot serve as a changelog"));
+            builder.refuse(format!("{name} uses a timestamp extractor, so it cannot serve as a changelog"));
         }
         let spec = &mut builder.stores[rows.store];
         if global {

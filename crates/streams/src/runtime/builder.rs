@@ -302,7 +302,7 @@ impl Streams {
     /// Returns the properties with those of the pool.
     fn given(&self) -> Result<Properties, StreamsError> {
         topic_name::validate(&self.id)
-            .map_err(|cause| StreamsError::Config(format!("the application id must fit a topic's name: {cause}")))?;
+            .map_err(|cause| StreamsError::Config(format!("the application id must be valid in a topic name: {cause}")))?;
         let Some(pool) = &self.pool else { return Ok(self.properties.clone()) };
         for (key, value) in &self.properties {
             let is_shared =

@@ -74,7 +74,7 @@ const UNSUPPORTED: &[(&str, &[&str])] = &[
         "the broker assigns the tasks",
         &["acceptable.recovery.lag", "max.warmup.", "probing.", "rack.aware.", "task.assignor.", "partition.assignment.", "group.remote."],
     ),
-    ("keys are always placed by murmur2", &["partitioner."]),
+    ("keys are always partitioned by murmur2", &["partitioner."]),
     ("there is no poll, and max.partition.fetch.bytes limits what is read ahead", &["poll.ms", "max.poll.records", "buffered.records."]),
     ("commit.interval.ms says when offsets are committed", &["auto.commit."]),
     ("it names a Java class", &["default.client.supplier", "processor.wrapper.class"]),
@@ -262,7 +262,7 @@ impl Config {
     /// Reads properties that have passed [`check_names`].
     pub(super) fn new(id: &str, given: &Properties, clients: &ClientConfigs) -> Result<Config, StreamsError> {
         if let Some(other) = given.get("application.id").filter(|other| other.trim() != id) {
-            return Err(wrong("application.id", other, &format!("{id}, which the program has chosen")));
+            return Err(wrong("application.id", other, &format!("{id}, the id set in the program")));
         }
         let exactly_once = match given.get("processing.guarantee").map(|text| text.trim()) {
             None | Some("exactly_once_v2") => true,

@@ -49,7 +49,7 @@ impl Directory {
         let create = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
         create(root)?;
         if root == default_root() && fs::symlink_metadata(root)?.uid() != rustix::process::geteuid().as_raw() {
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it belongs to another user"));
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the state directory belongs to another user"));
         }
         let mut number = 0;
         loop {
@@ -97,7 +97,7 @@ impl Directory {
             if since.is_some_and(|since| since.elapsed() >= delay) {
                 match fs::remove_file(&path) {
                     Ok(()) => tracing::info!(file = %path.display(), "deleted the state of a task that runs elsewhere"),
-                    Err(error) => tracing::warn!(file = %path.display(), %error, "unused state cannot be deleted"),
+                    Err(error) => tracing::warn!(file = %path.display(), %error, "failed to delete unused task state"),
                 }
             }
         }

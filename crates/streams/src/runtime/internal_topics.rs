@@ -50,7 +50,7 @@ pub(super) async fn fit(app: &Application) -> Result<BTreeMap<usize, i64>, Strea
     let lifts = BTreeMap::from_iter(lifts.filter(|(_, changes)| !changes.is_empty()));
     for ConfigResource { name, .. } in alter(app, &lifts).await {
         let suggested_fix = format!("Allow the application to alter its configs, or raise {MAX_AHEAD} and {MAX_BEHIND} with kafka-configs");
-        tracing::warn!(application = app.id, "{name} will refuse a record whose timestamp is far from the clock. {suggested_fix}");
+        tracing::warn!(application = app.id, "{name} will reject records whose timestamps are far from the broker's time. {suggested_fix}");
     }
 
     let retention = |(at, store): (usize, &StoreDescription)| {

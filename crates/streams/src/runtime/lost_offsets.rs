@@ -31,7 +31,7 @@ pub(super) async fn warn(app: &Application, active: Vec<&mut OpenTask>, in_group
             let last = |input: &Input| Some(format!("{} at {}", input.partition, copied.get(&input.partition)?.offset));
             let last = Vec::from_iter(work.inputs.iter().filter_map(last));
             work.task.warn(format!(
-                "the group has lost offsets of task {}, so records may be repeated or missed: going on with {}. This process had \
+                "the group has lost offsets of task {}, so records may be repeated or missed: resuming from {}. This process had \
                  committed {}",
                 work.id,
                 listed(&resumed),

@@ -167,7 +167,7 @@ impl Member {
             match outcome {
                 // The group's next owner of the tasks repeats what was not committed.
                 Err(StreamsError::Unavailable(reason)) if is_stopping => {
-                    tracing::warn!(application = self.app.id, "stopping without the last commit: {reason}");
+                    tracing::warn!(application = self.app.id, "stopping without a final commit: {reason}");
                     return Ok(());
                 }
                 outcome if is_stopping => return outcome.map(drop),

@@ -322,7 +322,7 @@ impl HeartbeatProtocol for Membership {
         if is_topology && self.epoch == 0 {
             self.has_other_topology.store(true, Ordering::Relaxed);
         } else {
-            self.app.fail(failed(format!("cannot be a member of the group {}", self.app.id), &error));
+            self.app.fail(failed(format!("failed to join or stay in the group {}", self.app.id), &error));
         }
     }
 

@@ -102,7 +102,7 @@ impl Monitored for Application {
     fn report(&self, failure: Failure) {
         match failure {
             Failure::Accept(error) => tracing::warn!(application = self.id, "cannot accept a connection for metrics: {error}"),
-            failure => tracing::debug!(application = self.id, "a connection for metrics has ended: {failure:?}"),
+            failure => tracing::debug!(application = self.id, "metrics connection closed: {failure:?}"),
         }
     }
 }

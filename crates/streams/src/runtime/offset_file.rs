@@ -50,7 +50,7 @@ impl OffsetFile {
     pub(super) fn open(path: PathBuf) -> OffsetFile {
         let contents = read(&path).unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!("the copy of the offsets in {} cannot be read, and is replaced: {error}", path.display());
+                tracing::warn!("failed to read the offset backup {}; replacing it: {error}", path.display());
             }
             Contents::default()
         });
@@ -118,7 +118,7 @@ impl OffsetFile {
         if std::mem::take(&mut contents.has_changed)
             && let Err(error) = write(&self.path, &contents)
         {
-            tracing::warn!("cannot keep a copy of the offsets in {}: {error}", self.path.display());
+            tracing::warn!("failed to write the offset backup {}: {error}", self.path.display());
         }
     }
 }

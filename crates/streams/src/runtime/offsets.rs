@@ -90,7 +90,7 @@ pub(super) async fn learn_leaders(app: &Application, partitions: &[TopicPartitio
     if partitions.is_empty() {
         return Ok(());
     }
-    retried(app, None, || ask_for_leaders(app, partitions)).await.map_err(|error| failed("cannot find the leaders of the tasks", &error))
+    retried(app, None, || ask_for_leaders(app, partitions)).await.map_err(|error| failed("failed to find the partition leaders for the tasks", &error))
 }
 
 async fn ask_for_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), ClientError> {

@@ -126,7 +126,7 @@ impl TaskOpener {
             let is_latest = |work: &OpenTask, input: &Input| self.policy(work.id, input.index, &input.partition) == OffsetReset::Latest;
             if is_incomplete {
                 in_group =
-                    topology_change::spare_offsets(app).await.map_err(|error| failed("cannot read the spare group's offsets", &error))?;
+                    topology_change::spare_offsets(app).await.map_err(|error| failed("failed to read offsets from the backup group", &error))?;
             }
             if is_incomplete || works.iter().any(|work| work.inputs.iter().any(|input| is_latest(work, input))) {
                 in_group.extend(offsets::of_group(app).await?);
@@ -331,7 +331,7 @@ impl TaskOpener {
                 "{problem}, and auto.offset.reset is none; set an offset with kafka-streams-groups"
             )));
         }
-        tracing::warn!(application = self.app.id, "{problem}: going on with the records that have replaced the lost ones");
+        tracing::warn!(application = self.app.id, "{problem}: resuming with the records written after the truncation");
         Ok(())
     }
 
@@ -367,9 +367,9 @@ impl TaskOpener {
         if let Some(problem) = problem {
             tracing::warn!(application = app.id, "{problem}, so records may be missed: going on at {offset}");
         } else if policy == OffsetReset::Latest && self.link.is_some() && offset > first {
-            tracing::warn!(application = app.id, "{partition} has no committed offset, so latest skips its records before offset {offset}");
+            tracing::warn!(application = app.id, "{partition} has no committed offset, so auto.offset.reset=latest skips its records before offset {offset}");
         } else if policy == OffsetReset::Latest && is_younger && end > first {
-            tracing::warn!(application = app.id, "{partition} counts as added after the first start, so latest skips none of its records");
+            tracing::warn!(application = app.id, "{partition} is treated as added after the first start, so auto.offset.reset=latest skips none of its records");
         }
         Ok(offset)
     }

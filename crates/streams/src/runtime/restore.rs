@@ -98,11 +98,11 @@ impl Log {
         if checkpoint.topic_id != self.topic_id {
             Some("belongs to an earlier topic of that name, or to another cluster")
         } else if checkpoint.offset > self.end {
-            Some("is ahead of it")
+            Some("is ahead of the changelog")
         } else if checkpoint.leader_epoch.is_some() && epoch_end.is_none_or(|end| checkpoint.offset > end) {
-            Some("has records that it has lost")
+            Some("has records that the changelog has lost")
         } else if needed < self.position {
-            Some("needs records that it no longer has")
+            Some("needs records that the changelog no longer has")
         } else {
             (needed < self.end && age > config.delete_retention).then_some("is so old that compaction may have removed deletions")
         }

@@ -86,7 +86,7 @@ impl TaskState {
             Ok(())
         });
         if let Err(error) = &opened {
-            tracing::warn!("{error}; it is restored from the changelog");
+            tracing::warn!("{error}; restoring the state from the changelog");
         }
         if opened.is_err() || !is_kept {
             state.clear()?;

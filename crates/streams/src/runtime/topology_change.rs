@@ -90,7 +90,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         let farewell = StreamsGroupHeartbeatRequest { group_id: group.clone(), member_id, member_epoch: -1, ..Default::default() };
         app.cluster.send_to(described.coordinator.id, &farewell).await.map_err(failed)?;
     }
-    tracing::warn!(application = group, "the topology has other topics than before: replacing the group and keeping its offsets");
+    tracing::warn!(application = group, "the topology's topics have changed: replacing the group and keeping its offsets");
     commit(admin, &spare, &offsets_of(admin, group).await.map_err(failed)?).await.map_err(failed)?;
     match delete(admin, group).await {
         Err(error) if error.is(ErrorCode::NonEmptyGroup) => return Ok(()),
@@ -98,7 +98,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     }
     // This fails if a member has joined meanwhile. Its tasks then use the spare group.
     if let Err(error) = commit(admin, group, &offsets_of(admin, &spare).await.map_err(failed)?).await {
-        tracing::debug!(%error, "the offsets stay in the spare group for now");
+        tracing::debug!(%error, "keeping the offsets in the backup group for now");
     }
     Ok(())
 }

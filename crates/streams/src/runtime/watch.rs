@@ -43,7 +43,7 @@ pub(super) async fn watched<T>(
     if reported.is_some() {
         app.status().stalls.of_threads.remove(&thread);
         if outcome.is_ok() {
-            tracing::info!(application = app.id, thread, "{what} has finished at last");
+            tracing::info!(application = app.id, thread, "{what} completed after a stall");
         }
     }
     outcome
@@ -140,7 +140,7 @@ pub(super) async fn watch_inputs(app: Arc<Application>) {
         let before = std::mem::replace(&mut app.status().stalls.of_inputs, stall.clone());
         match stall {
             Some(stall) if before.as_ref() != Some(&stall) => tracing::warn!(application = app.id, "no progress: {stall}"),
-            None if before.is_some() => tracing::info!(application = app.id, "there is progress again"),
+            None if before.is_some() => tracing::info!(application = app.id, "processing resumed after a stall"),
             _ => {}
         }
     }

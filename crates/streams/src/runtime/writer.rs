@@ -78,7 +78,7 @@ impl OutputTopic {
         match output.destination {
             Destination::DeadLetters if entry.drop_flawed_part(refusal.flaw) => {
                 if refusal.flaw != Violation::Time {
-                    tracing::warn!("the dead letter{origin} goes to {topic} without its value. {}", escape::line(&refusal.cause));
+                    tracing::warn!("writing the dead-letter record{origin} to {topic} without its value. {}", escape::line(&refusal.cause));
                 }
                 Ok(())
             }
@@ -252,7 +252,7 @@ impl Writer {
                         work.task.refused(
                             topic,
                             &output,
-                            format!("it has chosen the topic {topic}, which does not exist; create it").into(),
+                            format!("cannot route a record to the topic {topic}, which does not exist; create it").into(),
                         )?;
                         continue;
                     }

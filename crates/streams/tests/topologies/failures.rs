@@ -18,7 +18,7 @@ fn an_unreadable_record_stops_the_application_or_becomes_a_dead_letter() {
     let error = TestDriver::new(topology).pipe("in", record(b"abc", 0)).unwrap_err();
     assert_eq!(error.to_string(), "cannot read the record at offset 0 of in-0: an i64 has 8 bytes, not 3");
     let error = TestDriver::new(topology).pipe("in", record(&[0; 8], -1)).unwrap_err();
-    assert!(error.to_string().ends_with("its timestamp -1 is negative"), "{error}");
+    assert!(error.to_string().ends_with("record timestamp -1 is negative"), "{error}");
 
     let mut test = resuming(topology, Stage::Deserialization);
     test.send(IN, "k", 1);

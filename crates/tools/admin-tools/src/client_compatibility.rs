@@ -176,13 +176,13 @@ impl Request {
         let broker = cluster.brokers.first().context("the cluster has no broker")?;
         let broker = ConfigResource::new(ConfigResourceType::Broker, broker.id.to_string());
         let configs = admin.describe_configs(std::slice::from_ref(&broker), None, false, false).await.remove(&broker);
-        let configs = configs.context("no answer about the broker's configs")?;
+        let configs = configs.context("the response does not include the broker's configs")?;
         if configs.as_ref().is_ok_and(Vec::is_empty) {
             return Err(Failure::new("Expected to see config entries, but got zero entries").into());
         }
         compare("describeConfigsSupported", self.describe_configs, configs)?;
         let topic = NewTopic { name: NEW_TOPIC.to_owned(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
-        let created = admin.create_topics(&[topic], false).await.remove(NEW_TOPIC).context("no answer about the new topic")?;
+        let created = admin.create_topics(&[topic], false).await.remove(NEW_TOPIC).context("the response does not include the new topic")?;
         compare("createTopics", self.create_topics, created)?;
         while self.create_topics && !admin.list_topics().await?.iter().any(|topic| topic.name == NEW_TOPIC) {
             sleep(RETRY_DELAY).await;

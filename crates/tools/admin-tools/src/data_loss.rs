@@ -36,7 +36,7 @@ pub fn config_loss(name: &str, old: Option<&str>, new: Option<&str>) -> Option<S
     // A value below one second probably lacks its unit.
     let count = new.and_then(|new| new.trim().parse::<u16>().ok()).filter(|count| name.ends_with(".ms") && (1..1000).contains(count));
     let unit = count.map(|count| format!("; {count} is in milliseconds, and {count}d would be in days")).unwrap_or_default();
-    deletes_more(name, old, new).then(|| format!("with the new {name} the brokers may delete records that they keep now{unit}"))
+    deletes_more(name, old, new).then(|| format!("with the new {name} the brokers may delete records that they currently retain{unit}"))
 }
 
 /// Returns whether this is a short command that can prompt the user.

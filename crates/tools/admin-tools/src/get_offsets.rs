@@ -206,9 +206,9 @@ async fn matching(
             && let Some(missing) = filter.partitions.first_missing(most)
         {
             let failure = Failure::new(format!("topic '{name}' has no partition {missing}"));
-            failures.push(failure.advise(format!("the last one is {}", most - 1)));
+            failures.push(failure.advise(format!("the last partition is {}", most - 1)));
         } else if found.len() == before && most > 0 {
-            failures.push(Failure::new("no topic has such a partition").advise(format!("the last one is {}", most - 1)));
+            failures.push(Failure::new("no topic has such a partition").advise(format!("the last partition is {}", most - 1)));
         }
     }
     found.shared_sort();

@@ -10,7 +10,7 @@ use crate::exit::{Failure, excerpt};
 /// Returns an error if an object in valid JSON has a field twice. Parsers keep only the last one.
 pub fn reject_duplicate_keys(text: &str, ignores_case: bool) -> Result<(), Failure> {
     let checked = UniqueKeys { ignores_case }.deserialize(&mut serde_json::Deserializer::from_str(text));
-    checked.map_err(|error| Failure::new(error.to_string()).advise("remove one of them"))
+    checked.map_err(|error| Failure::new(error.to_string()).advise("remove the duplicate key"))
 }
 
 /// Visits a value and everything in it, and fails at the first repeated field.

@@ -63,7 +63,7 @@ impl Notices {
 }
 
 /// Prints notices until it is dropped.
-#[must_use = "the notices end when this is dropped"]
+#[must_use = "dropping the guard stops the notices"]
 pub struct NoticeGuard(Option<AbortHandle>);
 
 impl Drop for NoticeGuard {

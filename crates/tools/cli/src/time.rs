@@ -177,7 +177,7 @@ pub fn duration_ms(text: &str) -> Result<i64, String> {
     }
     let has_thousands = text.split(',').skip(1).any(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
     if has_thousands && !text.starts_with(['P', 'p']) {
-        return Err(format!("'{text}' can mean {} or {}; write one of these", text.replace(',', ""), text.replace(',', ".")));
+        return Err(format!("'{text}' can mean {} or {}; specify one of these", text.replace(',', ""), text.replace(',', ".")));
     }
     if length.subsec_nanos() % 1_000_000 != 0 {
         return Err(format!("'{text}' is not a whole number of milliseconds"));
@@ -251,7 +251,7 @@ impl TimeFormat {
             _ => {}
         }
         let invalid =
-            |reason: &str| format!("'{text}' is not a way to write times{reason}; try utc, local, ms, or a pattern such as %H:%M:%S");
+            |reason: &str| format!("'{text}' is not a valid time format{reason}; try utc, local, ms, or a pattern such as %H:%M:%S");
         if !text.contains('%') {
             return Err(invalid(""));
         }
@@ -339,8 +339,8 @@ mod tests {
         assert_eq!(text("UTC"), Ok("2026-01-31T08:30:00.007Z".into()));
         assert_eq!(text("%Y").unwrap(), "2026");
         assert_eq!(TimeFormat::Utc.text(-1), "-1");
-        assert!(text("iso").unwrap_err().starts_with("'iso' is not a way to write times; try utc"));
-        assert!(text("%!").unwrap_err().starts_with("'%!' is not a way to write times ("));
+        assert!(text("iso").unwrap_err().starts_with("'iso' is not a valid time format; try utc"));
+        assert!(text("%!").unwrap_err().starts_with("'%!' is not a valid time format ("));
         // The string depends on the local time zone, so compare the parsed instant.
         assert_eq!(text("local").unwrap().parse::<Timestamp>().unwrap().as_millisecond(), MOMENT + 7);
     }

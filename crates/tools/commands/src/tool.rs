@@ -80,7 +80,7 @@ fn warn_of_other_release(session: &mut Session) {
     let asked = session.variable("KAFKA_CLI_COMPAT").unwrap_or_default().to_owned();
     if session.compat() && asked.contains('.') && !asked.split('.').take(2).eq(["4", "3"]) {
         session
-            .warn(format_args!("KAFKA_CLI_COMPAT={asked} gives the output of Kafka 4.3; set it to 4.3, which also takes the flags of 4.4"));
+            .warn(format_args!("KAFKA_CLI_COMPAT={asked} gives the output of Kafka 4.3; set it to 4.3, which also accepts the flags of 4.4"));
     }
 }
 

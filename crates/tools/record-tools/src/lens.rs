@@ -31,7 +31,7 @@ impl Search {
     /// Finds text in a key, a value or a header. Case only matters if the text has a capital.
     pub fn text(text: &str) -> Result<Search, String> {
         let pattern = RegexBuilder::new(&regex::escape(text)).case_insensitive(!text.contains(char::is_uppercase)).build();
-        Ok(Search { typed: text.to_owned(), pattern: Some(pattern.map_err(|_| "the text is too long")?), key: None })
+        Ok(Search { typed: text.to_owned(), pattern: Some(pattern.map_err(|_| "the search text is too long")?), key: None })
     }
 
     /// Finds a regular expression in a key, a value or a header, in linear time.
@@ -157,7 +157,7 @@ impl Lens {
         self.parts.read(record);
         if has_failed {
             let why = self.parts.decoding.as_ref().and_then(Decoding::problem);
-            self.outage = Some((Instant::now(), why.unwrap_or("it does not answer").to_owned()));
+            self.outage = Some((Instant::now(), why.unwrap_or("the registry did not respond").to_owned()));
         }
     }
 

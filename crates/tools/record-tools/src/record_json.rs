@@ -130,7 +130,7 @@ impl<'de> Visitor<'de> for Fields {
 fn unknown_field_hint(field: &str) -> String {
     match suggest::closest(field, FIELDS) {
         Some(near) => format!("did you mean '{near}'?"),
-        None if field.contains('.') => "a header has key and value".to_owned(),
+        None if field.contains('.') => "header fields are key and value".to_owned(),
         None => format!("a record has {}; to send your own JSON documents, use --input values", FIELDS.join(", ")),
     }
 }
@@ -569,6 +569,6 @@ mod tests {
         assert_eq!(error("{\"headers\":1}"), "line 7: headers: expected a list, as in [{\"key\":\"k\",\"value\":\"v\"}], found a number");
         assert_eq!(error("{\"headers\":[{\"key\":\"a\"},{}]}"), "line 7: headers[1].key is missing");
         assert_eq!(error("{\"headers\":[{\"key\":null}]}"), "line 7: headers[0].key: expected a string or {\"base64\": \"…\"}, found null");
-        assert_eq!(error("{\"headers\":[{\"key\":\"a\",\"v\":1}]}"), "line 7: unknown field 'headers[0].v'; a header has key and value");
+        assert_eq!(error("{\"headers\":[{\"key\":\"a\",\"v\":1}]}"), "line 7: unknown field 'headers[0].v'; header fields are key and value");
     }
 }

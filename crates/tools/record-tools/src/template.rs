@@ -85,8 +85,8 @@ fn unknown(token: Option<char>) -> String {
     let known: Vec<String> = FIELDS.iter().map(|(letter, _)| format!("%{letter}")).collect();
     let instead = match token {
         // These are the names in rpk.
-        Some('v') => "the value is %s".to_owned(),
-        Some('d') => "the timestamp is %T".to_owned(),
+        Some('v') => "use %s for the value".to_owned(),
+        Some('d') => "use %T for the timestamp".to_owned(),
         _ => format!("use {} or %% for a percent sign", known.join(", ")),
     };
     match token {
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn other_tokens_are_refused() {
-        assert_eq!(parse("%v\\n"), Err("unknown token %v; the value is %s".to_owned()));
+        assert_eq!(parse("%v\\n"), Err("unknown token %v; use %s for the value".to_owned()));
         assert!(parse("%q").unwrap_err().starts_with("unknown token %q; use %t, %p"));
         assert!(parse("%").unwrap_err().starts_with("the template ends with a single %"));
         assert!(parse("%ü").unwrap_err().starts_with("unknown token %ü"));

@@ -79,7 +79,7 @@ fn jaas(options: &str) -> String {
 /// Returns the principal name of the last authenticated client.
 fn last_user(node: &Secured) -> String {
     let log = std::fs::read_to_string(node.dir.path().join("log")).expect("the log");
-    let (_, rest) = log.rsplit_once("has logged in by GSSAPI as \"").expect("a login");
+    let (_, rest) = log.rsplit_once("authenticated with GSSAPI as \"").expect("a login");
     rest.split('"').next().expect("a name").to_owned()
 }
 

@@ -26,7 +26,7 @@ async fn a_group_gets_the_offsets_of_another() {
     done(copy("t --from-group billing --to-group new")).await;
     assert_eq!(offsets("new").await, (Some(3), None));
     commit(&broker, "new", "t", 9).await;
-    refused(copy("--from-group billing --to-group new"), "has an offset of its own for t-0").await;
+    refused(copy("--from-group billing --to-group new"), "already has an offset for t-0").await;
     refused(copy("--from-group biling --to-group new"), "did you mean 'billing'?").await;
     done(copy("--from-group billing --to-group new --overwrite-offsets")).await;
     assert_eq!(offsets("new").await, (Some(3), Some(4)));

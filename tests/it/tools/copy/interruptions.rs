@@ -95,7 +95,7 @@ async fn a_second_run_waits_its_turn_and_ctrl_c_keeps_the_times() {
     kill_process(Pid::from_raw(child.id().unwrap() as i32).unwrap(), Signal::INT).unwrap();
     let output = child.wait_with_output().await.unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(130) && said.contains("gets its own message.timestamp.type back"), "{output:?}");
+    assert!(output.status.code() == Some(130) && said.contains("its original message.timestamp.type restored"), "{output:?}");
     held.land();
     assert_eq!(json(copy()).await["copied"]["records"], 60);
     let mut connection = gate.broker.connect();

@@ -134,7 +134,7 @@ async fn a_target_that_would_harm_records_is_refused() {
         ("t new --config cleanup.policy=compact", "only the last record of each key"),
         ("t new --config retention=1", "cannot create topic 'new'"),
         ("t new --replication-factor 2", "cannot create topic 'new'"),
-        ("t used --append --config retention.ms=1", "exists, with another retention.ms"),
+        ("t used --append --config retention.ms=1", "exists with a different retention.ms"),
         ("t new --group nobody", "has no offsets for topic 't'"),
         ("t new --journal-dir /dev/null/journals", "cannot write into"),
     ] {

@@ -34,7 +34,7 @@ pub(super) fn read(name: &str, wanted: Option<&Principal>) -> io::Result<Content
 /// another keyring, for which the process's own serves. Without one, MIT uses the user's keyring.
 fn persistent(uid: &str) -> io::Result<i32> {
     if !uid.is_empty() && uid.parse() != Ok(rustix::process::geteuid().as_raw()) {
-        return Err(io::Error::other("it belongs to another user"));
+        return Err(io::Error::other("the keyring belongs to another user"));
     }
     let linked = KeyRing::get_persistent(KeyRingIdentifier::Process).ok().and_then(|_| members(&read_kernel_key, PROCESS));
     Ok(linked.into_iter().flatten().find(|member| member.name.starts_with("_persistent.")).map_or_else(user, |member| member.id))

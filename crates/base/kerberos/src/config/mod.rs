@@ -123,7 +123,7 @@ impl Config {
             return Ok(name);
         }
         expand(self.profile.get(&[LIBDEFAULTS, setting]).unwrap_or(default))
-            .map_err(|token| Error::new(format!("{setting} in {} has %{{{token}}}, which is unknown here; set {variable}", self.origin())))
+            .map_err(|token| Error::new(format!("{setting} in {} has the unknown token %{{{token}}}; set {variable}", self.origin())))
     }
 
     pub(crate) fn kcm_socket(&self) -> &str {

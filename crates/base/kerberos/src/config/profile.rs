@@ -45,7 +45,7 @@ impl Profile {
     pub(super) fn read(&mut self, path: &Path, depth: usize) -> Result<(), Error> {
         let unreadable = |error| Error::new(format!("cannot read the Kerberos configuration {}: {error}", path.display()));
         if depth > MAX_DEPTH || self.files.len() >= MAX_FILES {
-            return Err(Error::new(format!("the includes of krb5.conf do not end at {}; remove the one that leads back", path.display())));
+            return Err(Error::new(format!("too many includes in krb5.conf at {}; check for an include cycle", path.display())));
         }
         self.files.push(path.to_owned());
         if !path.is_dir() {
@@ -87,7 +87,7 @@ impl Profile {
                 path.push(group.ok_or_else(|| malformed("this { has no name; write NAME = {"))?);
             } else if line.starts_with('}') {
                 if path.len() == 1 {
-                    return Err(malformed("this } closes nothing; remove it"));
+                    return Err(malformed("unmatched }; remove it"));
                 }
                 path.pop();
             } else {

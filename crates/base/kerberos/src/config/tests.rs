@@ -66,7 +66,7 @@ fn includes_are_ordered_and_cycles_are_rejected() {
     assert_eq!(Config::read(&files(None, Some(list))).unwrap().kdcs("A"), ["a", "b.conf", "main"]);
     has(Config::read(&files(None, Some(parts.join("missing").into()))).unwrap_err(), "cannot read");
     std::fs::write(parts.join("c"), format!("include {}", main.display())).unwrap();
-    has(Config::load(Some(&main)).unwrap_err(), "do not end");
+    has(Config::load(Some(&main)).unwrap_err(), "too many includes");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn lists_of_encryption_types_have_families_and_exclusions() {
 fn config_errors_report_their_location() {
     has(libdefaults("clockskew = soon").unwrap_err(), "clockskew in krb5.conf is \"soon\"");
     has(libdefaults("default_realm A").unwrap_err(), "line 2: this is not a setting");
-    has(libdefaults("}").unwrap_err(), "line 2: this } closes nothing");
+    has(libdefaults("}").unwrap_err(), "line 2: unmatched }");
     has(libdefaults("A = {\n[realms]").unwrap_err(), "line 3: a group before");
     has(libdefaults(&"A = {\n".repeat(100)).unwrap_err(), "nested too deeply");
     has(libdefaults(&"a = b\n".repeat(100_001)).unwrap_err(), "more than 100000 settings");

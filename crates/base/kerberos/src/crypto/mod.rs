@@ -172,7 +172,7 @@ fn fold(constant: &[u8]) -> [u8; BLOCK] {
 
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], Error> {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| Error::new("the operating system provides no random numbers"))?;
+    SystemRandom::new().fill(&mut bytes).map_err(|_| Error::new("failed to get random bytes from the operating system"))?;
     Ok(bytes)
 }
 

@@ -71,7 +71,7 @@ impl Acceptor {
         let session_key = self.permitted_key(&ticket.key, client)?;
         let plain = request.authenticator.open(&session_key, Usage::Authenticator);
         let plain =
-            plain.ok_or_else(|| Error::new(format!("the sender of a ticket of {client} does not have its key; let it run kinit")))?;
+            plain.ok_or_else(|| Error::new(format!("the sender of a ticket for {client} does not have its key; run kinit on the client")))?;
         let authenticator = Authenticator::read(&plain).ok_or_else(|| malformed("authenticator"))?;
         self.check(&ticket, &authenticator, &service, now)?;
         let flags = authenticator.checksum.as_ref().and_then(token::flags).ok_or_else(|| malformed("checksum"))?;
@@ -125,10 +125,10 @@ impl Acceptor {
         Err(Error::new(match (keys.first(), version) {
             (None, _) => format!("{subject} needs a key of the type {enctype}, which {keytab} lacks; export the keytab again"),
             (Some(newest), Some(version)) if version != newest.version => {
-                let step = if version > newest.version { "export the keytab again" } else { "let the client run kinit" };
+                let step = if version > newest.version { "export the keytab again" } else { "the client must run kinit" };
                 format!("{subject} needs key version {version}, but {keytab} has only {versions}; {step}")
             }
-            _ => format!("the key in {keytab} does not open {subject}, so the KDC has another; export the keytab again"),
+            _ => format!("the key in {keytab} cannot decrypt {subject}: it differs from the KDC's key; export the keytab again"),
         }))
     }
 
@@ -136,13 +136,13 @@ impl Acceptor {
         let (client, skew) = (&ticket.client, self.config.clock_skew_secs);
         let refused = |cause: &str| Err(Error::new(format!("the ticket of {client} {cause}")));
         if authenticator.client != *client {
-            return refused(&format!("was sent in the name of {}; let the client run kinit", authenticator.client));
+            return refused(&format!("was sent in the name of {}; the client must run kinit", authenticator.client));
         }
         if (authenticator.time.secs - now).abs() > skew {
             return Err(clock_skew(&client.to_string(), authenticator.time.secs - now));
         }
         if ticket.flags & INVALID != 0 {
-            return refused("is postdated and not validated; let the client run kinit -v");
+            return refused("is postdated and not validated; the client must run kinit -v");
         }
         if ticket.times.start - now > skew {
             let start = date(ticket.times.start);
@@ -150,10 +150,10 @@ impl Acceptor {
             return Err(Error::of(Kind::Transient, &text));
         }
         if now - ticket.times.end > skew {
-            return refused(&format!("expired at {}; let the client run kinit", date(ticket.times.end)));
+            return refused(&format!("expired at {}; the client must run kinit", date(ticket.times.end)));
         }
         if client.components == ["WELLKNOWN", "ANONYMOUS"] {
-            return refused("is anonymous; let the client run kinit with its name");
+            return refused("is anonymous; the client must run kinit with its name");
         }
         if ticket.flags & TRANSITED_POLICY_CHECKED == 0 && !self.trusts(&ticket.transited.bytes, client, service) {
             let realms = String::from_utf8_lossy(&ticket.transited.bytes);

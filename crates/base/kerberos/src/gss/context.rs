@@ -57,7 +57,7 @@ impl Context {
         if flags & (SENT_BY_ACCEPTOR | ACCEPTOR_SUBKEY) != expected {
             return Err(refused("names the wrong sender or key"));
         }
-        let message = self.open(header, body, usage).ok_or_else(|| refused("was changed on its way, or made with another key"))?;
+        let message = self.open(header, body, usage).ok_or_else(|| refused("was changed in transit, or made with another key"))?;
         let sequence = header[8..].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
         if sequence != self.next_received && !(self.may_receive_zero && sequence == 0) {
             return Err(refused("is repeated or out of order"));

@@ -128,7 +128,7 @@ fn a_ticket_for_another_service_of_the_keytab_is_refused_under_either_name() {
     realm.accounts.insert(kafka, http);
     drop(realm);
     ticket = service.ticket();
-    has(service.verdict(&ticket, |_| {}), "does not open");
+    has(service.verdict(&ticket, |_| {}), "cannot decrypt");
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn rotated_key_is_used_as_soon_as_the_keytab_has_it() {
     std::fs::write(&service.keytab, [&old_keytab, &new_keytab[2..]].concat()).unwrap();
     assert_eq!([service.verdict(&old, |_| {}), service.verdict(&new, |_| {})], ["accepted"; 2]);
     std::fs::write(&service.keytab, new_keytab).unwrap();
-    has(service.verdict(&old, |_| {}), "has only 2; let the client run kinit");
+    has(service.verdict(&old, |_| {}), "has only 2; the client must run kinit");
 }
 
 #[test]

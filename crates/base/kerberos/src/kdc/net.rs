@@ -33,7 +33,7 @@ pub(super) async fn by_tcp(address: SocketAddr, request: &[u8], length_bytes: us
     stream.read_exact(&mut length[4 - length_bytes..]).await?;
     let length = u32::from_be_bytes(length) as usize;
     if length > MAX_ANSWER_BYTES {
-        return Err(io::Error::other("the answer is not Kerberos"));
+        return Err(io::Error::other("the response is not Kerberos"));
     }
     let mut answer = vec![0; length];
     stream.read_exact(&mut answer).await?;

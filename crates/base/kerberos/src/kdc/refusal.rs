@@ -37,10 +37,10 @@ pub(super) fn explain(error: &KrbError, client: &Principal, service: &Principal,
         21 | 33 | 34 => (Kind::Transient, format!("{kdc} does not accept the request of {client} yet (error {}); try again", error.code)),
         23 => (Kind::Other, format!("the password of {client} has expired; change it with kpasswd")),
         PREAUTH_REQUIRED => {
-            (Kind::Other, format!("{kdc} wants more than a password or a keytab from {client}; run kinit and use its cache"))
+            (Kind::Other, format!("{kdc} requires more than a password or a keytab from {client}; run kinit and use its cache"))
         }
         20 | BAD_INTEGRITY | 32 | 44 | 45 => {
-            (Kind::StaleTicket, format!("{kdc} no longer takes the ticket of {client} (error {}); run kinit", error.code))
+            (Kind::StaleTicket, format!("{kdc} no longer accepts the ticket of {client} (error {}); run kinit", error.code))
         }
         68 => (Kind::Other, format!("{kdc} serves another realm; check the realm of {client}, which is usually in capitals")),
         code => {

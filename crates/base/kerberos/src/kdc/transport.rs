@@ -188,8 +188,8 @@ async fn take(step: &Step, request: &[u8], max_wait: Duration) -> io::Result<Out
     };
     let is_reply = || Value::read(&answer).and_then(|reply| reply.message(AS_REQ + 1).or_else(|| reply.message(TGS_REQ + 1))).is_some();
     match code(&answer) {
-        Some(SERVICE_UNAVAILABLE) => Err(io::Error::other("it is out of service")),
-        None if !is_reply() => Err(io::Error::other("the answer is not Kerberos")),
+        Some(SERVICE_UNAVAILABLE) => Err(io::Error::other("the KDC is out of service")),
+        None if !is_reply() => Err(io::Error::other("the response is not Kerberos")),
         _ => Ok(Outcome::Answer(answer)),
     }
 }

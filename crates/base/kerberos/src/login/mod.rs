@@ -183,7 +183,7 @@ impl Login {
             match (result, old.filter(|old| self.0.clock.now_ms() < old.times.end * 1000)) {
                 (Ok(ticket), _) => Ok(self.keep(purpose, ticket)),
                 (Err(error), Some(old)) => {
-                    tracing::warn!("cannot replace the Kerberos {old:?}, which ends at {}: {error}", date(old.times.end));
+                    tracing::warn!("failed to refresh the Kerberos {old:?}, which expires at {}: {error}", date(old.times.end));
                     Ok(*old)
                 }
                 (Err(error), None) => Err(error),

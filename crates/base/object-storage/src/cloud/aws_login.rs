@@ -80,7 +80,7 @@ impl AwsLogin {
             "AnonymousCredentialsProvider" => Source::Anonymous,
             other => {
                 return Err(
-                    settings.wrong(CLASS, &format!("ottla does not have {}; remove it and set keys; {ROLE_HINT}", excerpt(other)))
+                    settings.wrong(CLASS, &format!("ottla does not support {}; remove it and set access keys; {ROLE_HINT}", excerpt(other)))
                 );
             }
         }))
@@ -108,7 +108,7 @@ impl AwsLogin {
 }
 
 fn of_file(path: &str) -> Result<AwsCredentials, String> {
-    let all = properties::parse(&read_file(path)?).map_err(|_| format!("{path} is not a file of properties"))?;
+    let all = properties::parse(&read_file(path)?).map_err(|_| format!("{path} is not a valid properties file"))?;
     let value = |key: &str| all.get(&format!("rsm.config.storage.{key}")).or(all.get(key)).map(|value| value.trim().to_owned());
     AwsCredentials::named(KEYS, &value).ok().flatten().ok_or_else(|| format!("{path} must set {} and {}", KEYS[0], KEYS[1]))
 }

@@ -32,7 +32,7 @@ pub(super) fn form(fields: &[(&str, &str)]) -> String {
 }
 
 async fn ask(way: ProxyMode, request: Builder, body: String) -> Result<String, String> {
-    let request = request.body(Bytes::from(body)).map_err(|_| "the address or the token of the credentials' service is not valid")?;
+    let request = request.body(Bytes::from(body)).map_err(|_| "invalid address or token for the credentials service")?;
     let place =
         format!("{}{}", request.uri().host().unwrap_or_default(), request.uri().port().map(|port| format!(":{port}")).unwrap_or_default());
     let limits = Limits { connect_timeout: Duration::from_secs(5), response_timeout: Duration::from_secs(10), response_bytes: 1 << 20 };

@@ -149,7 +149,7 @@ impl Transport {
         let response = self.about(key, request.extension(Expected::First(range.end - range.start))).await?;
         let given = response.headers().get(CONTENT_RANGE).and_then(|given| given.to_str().ok()).unwrap_or("bytes 0-");
         if !given.starts_with(&format!("bytes {}-", range.start)) {
-            return Err(unavailable(format!("{} answered with another range; check the endpoint, and any proxy", self.0.server)));
+            return Err(unavailable(format!("{} returned a different byte range; check the endpoint and any proxy", self.0.server)));
         }
         Ok(response.into_body())
     }

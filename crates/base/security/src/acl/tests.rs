@@ -90,7 +90,7 @@ proptest! {
 #[test]
 fn a_super_user_needs_a_type() {
     let error = Authorizer::new(&Settings::from_iter([(SUPER_USERS, "User:a;admin")])).unwrap_err();
-    assert_eq!(error.0, "super.users: admin has no type: write User:admin");
+    assert_eq!(error.0, "super.users: admin has no principal type: use User:admin");
 }
 
 #[test]

@@ -28,6 +28,6 @@ pub(crate) fn configured(profiles: &Profiles, chosen: Option<&str>) -> Result<Op
 pub(crate) fn checked(region: String) -> Result<String, String> {
     match region.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-') {
         true => Ok(region),
-        false => Err(format!("{} is not a region of AWS: write one such as eu-west-1", quote(&region))),
+        false => Err(format!("{} is not a valid AWS region, such as eu-west-1", quote(&region))),
     }
 }

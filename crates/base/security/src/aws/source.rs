@@ -108,7 +108,7 @@ impl Source {
                 ChainStep::Next(source) => name = source,
             }
         }
-        Err(format!("the source_profile of the AWS profile {} leads in a circle, or through over {MAX_CHAIN} profiles", quote(&name)))
+        Err(format!("the source_profile of the AWS profile {} forms a cycle, or a chain of over {MAX_CHAIN} profiles", quote(&name)))
     }
 }
 
@@ -129,7 +129,7 @@ fn step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<Chain
         }
         // Static keys in an SSO profile are usually stale, and may belong to another identity.
         if let Some(key) = SSO_KEYS.into_iter().find(|key| value(key).is_some()) {
-            return Err(unsupported(&format!("the login of {key}")));
+            return Err(unsupported(&format!("authentication with {key}")));
         }
         let lack = match has_shell_syntax(profile) {
             true => "its keys are written for a shell: remove export, set or $Env: before their names, and the quotes",
@@ -148,7 +148,7 @@ fn step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<Chain
     roles.push(role);
     let keys = match (value("source_profile"), value("credential_source")) {
         (Some(source), None) if source != name => return Ok(ChainStep::Next(source)),
-        (Some(_), None) => keys()?.ok_or("it is its own source_profile, but has no aws_access_key_id")?,
+        (Some(_), None) => keys()?.ok_or("the profile is its own source_profile, but has no aws_access_key_id")?,
         (None, Some(source)) if source.eq_ignore_ascii_case("Environment") => {
             keys_from_env()?.ok_or("credential_source is Environment, but AWS_ACCESS_KEY_ID is not set")?
         }

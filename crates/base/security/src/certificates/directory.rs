@@ -202,7 +202,7 @@ impl Directory {
 fn usable_path(path: &Path) -> Result<PathBuf, CertificatesError> {
     let path = std::path::absolute(path).map_err(io_error("use", path))?;
     if path.to_str().is_none_or(|text| text.contains([':', '}', '\n'])) {
-        return Err(CertificatesError(format!("Kafka's properties cannot name {path:?}: choose a path without ':' and '}}'")));
+        return Err(CertificatesError(format!("cannot use {path:?} in a Kafka properties file: choose a path without ':' and '}}'")));
     }
     if path.is_file() { Err(CertificatesError(format!("{} is not a directory", path.display()))) } else { Ok(path) }
 }

@@ -132,6 +132,6 @@ pub(super) fn is_word(text: &str) -> bool {
 }
 
 fn random_hex() -> Result<String, CertificatesError> {
-    let bytes = rand::generate(&SystemRandom::new()).map_err(|_| CertificatesError("the system provides no random numbers".to_owned()))?;
+    let bytes = rand::generate(&SystemRandom::new()).map_err(|_| CertificatesError("failed to get random bytes from the operating system".to_owned()))?;
     Ok(format!("{:032x}", u128::from_be_bytes(bytes.expose())))
 }

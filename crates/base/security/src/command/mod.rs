@@ -31,7 +31,7 @@ pub fn take_commands(properties: &mut BTreeMap<String, String>) -> Result<Vec<(S
     let commands: Vec<(String, String)> = properties.extract_if(.., |name, _| is_command(name)).collect();
     for provider in properties.get("config.providers").into_iter().flat_map(|names| names.split(',')) {
         if let Some((name, _)) = commands.iter().find(|(_, line)| line.contains(&format!("${{{}:", provider.trim()))) {
-            return Err(SettingError(format!("{name}: a config provider cannot choose what runs; write the command itself")));
+            return Err(SettingError(format!("{name}: commands cannot come from a config provider; write the command itself")));
         }
     }
     Ok(commands)
@@ -41,7 +41,7 @@ pub fn take_commands(properties: &mut BTreeMap<String, String>) -> Result<Vec<(S
 pub(crate) fn reject_unused(settings: &Settings, used: Option<&str>) -> Result<(), SettingError> {
     match COMMANDS.into_iter().find(|key| Some(*key) != used && settings.text(key).is_some()) {
         Some(PASSWORD_COMMAND) => Err(settings.error(PASSWORD_COMMAND, "needs sasl.mechanism=PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")),
-        Some(key) => Err(settings.error(key, "needs sasl.mechanism=OAUTHBEARER, and no handler class of AWS or Strimzi")),
+        Some(key) => Err(settings.error(key, "needs sasl.mechanism=OAUTHBEARER without an AWS or Strimzi handler class")),
         None => Ok(()),
     }
 }

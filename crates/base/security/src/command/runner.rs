@@ -75,7 +75,7 @@ impl Runner {
     pub(crate) async fn output(&self, words: &[String]) -> Result<Secret, String> {
         let mut run = self.join_or_start(words)?;
         let ended = run.wait_for(Option::is_some).await.ok().and_then(|ended| ended.clone());
-        let (_, output) = ended.ok_or_else(|| format!("cannot wait for {}", name(words)))?;
+        let (_, output) = ended.ok_or_else(|| format!("failed to wait for command {}", name(words)))?;
         output.inspect(|_| *self.taken.lock() = Some(run))
     }
 

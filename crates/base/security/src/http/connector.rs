@@ -105,7 +105,7 @@ impl Connector {
         };
         Box::pin(async move {
             secured.await.map_err(|error: HttpError| match proxy {
-                Some(proxy) => error.kind.because(format!("through the proxy of {}: {error}", proxy.source)),
+                Some(proxy) => error.kind.because(format!("failed to connect through the proxy of {}: {error}", proxy.source)),
                 None => error,
             })
         })

@@ -21,7 +21,7 @@ pub(super) async fn connect(socket: &mut TcpStream, login: Option<&(Secret, Secr
                 return refused("the proxy refuses the login: check its user and password");
             }
         }
-        ([5, _], _) => return refused("the proxy wants another login: give it a user and a password"),
+        ([5, _], _) => return refused("the proxy requires authentication: give it a user and a password"),
         _ => return refused("the proxy does not speak SOCKS5: check its port"),
     }
     let (kind, address) = match host.parse() {

@@ -26,7 +26,7 @@ fn read_file(java_options: &JavaOptions) -> Result<Option<(std::path::PathBuf, S
     // A second `=` tells Java to read no other file.
     let path = option.value.trim_start_matches('=');
     let path = text_file::path_of_url(path).unwrap_or_else(|| path.into());
-    let text = text_file::read(&path).map_err(|problem| SettingError(format!("the JAAS file of {option}: {problem}")))?;
+    let text = text_file::read(&path).map_err(|problem| SettingError(format!("cannot load the JAAS file of {option}: {problem}")))?;
     Ok(Some((path, text)))
 }
 

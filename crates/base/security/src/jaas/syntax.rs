@@ -87,7 +87,7 @@ impl<'a> Parser<'a> {
     /// Reads a word, or text in quotes.
     fn value(&mut self, what: &str) -> Result<String, String> {
         let (value, rest) = if self.rest.starts_with(['"', '\'']) {
-            unquote(self.rest).ok_or_else(|| self.expected("the end of the quote that begins"))?
+            unquote(self.rest).ok_or_else(|| self.expected("a closing quote for the string"))?
         } else {
             let rest = self.rest.trim_start_matches(|c: char| c.is_alphanumeric() || "._-$*".contains(c));
             if rest.len() == self.rest.len() {

@@ -16,7 +16,7 @@ fn an_error_gives_the_position_and_no_text() {
     for (text, error) in [
         ("M required p=\"secret\"", "expected key=\"value\" or the closing ';' at the end"),
         ("M p=\"secret\";", "expected the word required at line 1, column 3"),
-        ("M required\n p=\"secret;\n\";", "expected the end of the quote that begins at line 2, column 4"),
+        ("M required\n p=\"secret;\n\";", "expected a closing quote for the string at line 2, column 4"),
         ("M required p=top secret;", "expected '=' at line 1, column 24"),
         ("M required p=“secret”;", "expected a value in straight quotes at line 1, column 14"),
         ("M required; N required;", "expected nothing after the first login module at line 1, column 13"),

@@ -41,8 +41,8 @@ impl Jwks {
         let json: Value = serde_json::from_str(text).map_err(|error| format!("it is not JSON ({error})"))?;
         match json["keys"].as_array() {
             Some(keys) => Ok(Jwks { keys: keys.iter().filter_map(Key::parse).collect() }),
-            None if json["jwks_uri"].is_string() => Err("it describes the issuer; use the URL in its field jwks_uri".to_owned()),
-            None => Err("it has no list \"keys\"".to_owned()),
+            None if json["jwks_uri"].is_string() => Err("this is an OIDC discovery document; use the URL in its field jwks_uri".to_owned()),
+            None => Err("the JWKS has no \"keys\" array".to_owned()),
         }
     }
 

@@ -117,9 +117,9 @@ impl Validator {
                 continue;
             }
             warnings.push(match settings.text(allowance) {
-                None => format!("OAUTHBEARER expects no {claim}, which Apache Kafka 4.4 refuses: set {expected}, or {allowance}=true"),
+                None => format!("OAUTHBEARER has no expected {claim}, which Apache Kafka 4.4 requires: set {expected}, or {allowance}=true"),
                 Some(_) if is_allowed => format!("OAUTHBEARER accepts tokens with any {claim}, because {expected} is not set"),
-                Some(_) => return Err(settings.error(allowance, format!("false needs an {claim} to verify; set {expected}"))),
+                Some(_) => return Err(settings.error(allowance, format!("the value false needs an {claim} to verify; set {expected}"))),
             });
         }
         Ok(warnings)
@@ -156,7 +156,7 @@ impl Validator {
         } else if now_ms + self.clock_skew_ms < starts_at_ms {
             format!("is not valid for another {} s: compare the clocks", starts_at_ms.saturating_sub(now_ms) / 1000)
         } else if expires_at_ms < starts_at_ms.max(jwt.time_ms("iat")?.unwrap_or(0)) {
-            "expires before it begins".to_owned()
+            "expires before it becomes valid".to_owned()
         } else {
             return Ok(Bearer { name: name.to_owned(), expires_at_ms });
         };

@@ -76,7 +76,7 @@ impl SaslClient {
         let settings = settings.of_mechanism(mechanism);
         command::reject_in_node(&settings)?;
         let mechanism = Mechanism::parse(mechanism)
-            .map_err(|problem| SettingError(format!("the SASL mechanism between nodes on listener {listener}: {problem}")))?;
+            .map_err(|problem| SettingError(format!("invalid inter-node SASL mechanism on listener {listener}: {problem}")))?;
         if mechanism == Mechanism::Gssapi {
             let context = JaasContext::for_kerberos(&settings, Some(listener))?;
             // A node must not log in with the tickets of the person who has started it.

@@ -65,7 +65,7 @@ impl MskIam {
         }
         command::reject_unused(settings, None)?;
         if handler == OAUTH_HANDLER && settings.text(oauth::TOKEN_URL).is_some() {
-            return Err(settings.error(oauth::TOKEN_URL, "the handler of AWS makes its own tokens: remove one of the two"));
+            return Err(settings.error(oauth::TOKEN_URL, "conflicts with the AWS handler, which makes its own tokens: remove one of the two"));
         }
         let context = JaasContext::of_client(settings)?;
         // Read both modules' options, since ignoring one could select the wrong identity.
@@ -82,7 +82,7 @@ impl MskIam {
     /// Returns the message of AWS_MSK_IAM for the broker `host`.
     pub(super) async fn message(&self, host: &str, now_ms: i64) -> Result<Vec<u8>, String> {
         if host.is_empty() {
-            return Err(format!("{MECHANISM} signs the broker's host name, so only a connection of the client can begin this login"));
+            return Err(format!("{MECHANISM} signs the broker's host name, so authentication can only start on a client connection"));
         }
         let mut message = json!({"version": VERSION, "host": host, "user-agent": USER_AGENT});
         for (name, value) in self.presign(host, &self.region(host)?, now_ms).await? {
@@ -102,7 +102,7 @@ impl MskIam {
 
     fn region(&self, host: &str) -> Result<String, String> {
         let region = region::region_of_host(host).map_or_else(|| self.0.region(), |region| Ok(Some(region)))?;
-        region.ok_or_else(|| "the broker's host name has no region of AWS: set AWS_REGION".to_owned())
+        region.ok_or_else(|| "the broker's host name contains no AWS region: set AWS_REGION".to_owned())
     }
 
     async fn presign(&self, host: &str, region: &str, now_ms: i64) -> Result<Pairs, String> {
@@ -118,7 +118,7 @@ pub(super) fn check_reply(reply: &[u8]) -> Result<(), String> {
     let json: Value = serde_json::from_slice(reply).unwrap_or_default();
     match json["version"] == VERSION {
         true => Ok(()),
-        false => Err(format!("the broker's reply is not that of {MECHANISM} {VERSION}: {}", quote(&String::from_utf8_lossy(reply)))),
+        false => Err(format!("the broker's reply is not a valid {MECHANISM} {VERSION} response: {}", quote(&String::from_utf8_lossy(reply)))),
     }
 }
 
@@ -136,7 +136,7 @@ fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, S
     if let Some(name) =
         ["awsProfileName", "awsRoleArn"].iter().find(|name| module.options.contains_key(**name) && module.text(name).is_none())
     {
-        return Err(format!("{name} is empty: give it a value, or remove it to use the usual credentials"));
+        return Err(format!("{name} is empty: give it a value, or remove it to use the default credentials"));
     }
     let options: Settings = module.below("").collect();
     let flag = |name, default| options.boolean(name, default).map_err(|error| error.0);

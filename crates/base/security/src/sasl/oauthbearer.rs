@@ -22,7 +22,7 @@ pub(super) fn extensions(module: &LoginModule) -> Result<Secret, String> {
     let encode = |(key, value): (&str, &str)| {
         let extension = format!("{key}={value}");
         if key == "auth" || attribute(&extension) != Some((key, value)) {
-            return Err(format!("the extension {key:?} needs a name of letters other than auth, and a value of printable ASCII"));
+            return Err(format!("invalid SASL extension {key:?}: the name must be alphabetic and not auth, and the value printable ASCII"));
         }
         Ok(extension + SEPARATOR)
     };
@@ -31,7 +31,7 @@ pub(super) fn extensions(module: &LoginModule) -> Result<Secret, String> {
 
 pub(super) fn client_message(token: &Secret, extensions: &Secret) -> Result<Vec<u8>, String> {
     if !is_token(token.expose()) {
-        return Err("what sasl.oauthbearer.token.endpoint.url provides is not a token: it is empty, or has spaces or quotes".to_owned());
+        return Err("the response of sasl.oauthbearer.token.endpoint.url is not a token: it is empty, or has spaces or quotes".to_owned());
     }
     Ok([gs2::HEADER, SEPARATOR, "auth=Bearer ", token.expose(), SEPARATOR, extensions.expose(), SEPARATOR].concat().into_bytes())
 }

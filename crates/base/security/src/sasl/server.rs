@@ -187,7 +187,7 @@ impl ServerExchange {
             }),
             State::AwaitsProof(server, challenged) => server.verify(&challenged, message, users, now_ms),
             State::AwaitsAcknowledgement(refusal) => Err(refusal),
-            State::Ended => Err(Refusal::invalid_credentials(self.mechanism, "the client sent a message after the end of the login")),
+            State::Ended => Err(Refusal::invalid_credentials(self.mechanism, "unexpected message from the client after authentication")),
         }
     }
 

@@ -156,7 +156,7 @@ fn scram_follows_the_example_in_rfc_7677() {
     let old_librdkafka = format!("c=biws,r={CLIENT_NONCE}{CLIENT_NONCE}{SERVER_NONCE},p=1Y75+q7XaCGJj/r6vyQWwoNxSzV5ksS8xhp5Lqyriec=");
     assert!(server.verify(&challenged, old_librdkafka.as_bytes(), &Cluster, 0).is_ok());
     let replayed = server.verify(&server.challenge(&first, &Cluster, "other").unwrap(), &last, &Cluster, 0);
-    assert!(replayed.unwrap_err().reason.ends_with("the nonce of another login"));
+    assert!(replayed.unwrap_err().reason.ends_with("a mismatched nonce"));
 }
 
 #[test]

@@ -71,7 +71,7 @@ fn of_peer_certificate(error: &CertificateError) -> String {
 fn likely_cause(alert: Alert, own: &Certificate, side: Side) -> String {
     match keys::problem(own, side) {
         Some(problem) => format!(", which {problem}"),
-        None if alert == Alert::CertificateExpired => " as expired: check the clocks, and the dates of the authority".to_owned(),
+        None if alert == Alert::CertificateExpired => " as expired: check the clocks and the CA certificate's validity period".to_owned(),
         None if alert == Alert::CertificateRevoked => ", which is revoked".to_owned(),
         None if side == Side::Client || alert == Alert::UnknownCA => format!(": check that its truststore has {}", own.issuer),
         None => format!(": check that its truststore has {}, and that it uses a host name from the certificate", own.issuer),

@@ -105,7 +105,7 @@ impl TlsUsage<'_> {
             check_own(new_keys, side).map_err(refuse)?;
         }
         if let Some(host) = self.hosts.iter().find(|host| is_for(old_keys, host) && !is_for(new_keys, host)) {
-            return Err(refuse(format!("it is not for the advertised host {host}")));
+            return Err(refuse(format!("the certificate is not for the advertised host {host}")));
         }
         for (before, after) in old_keys.0.iter().flat_map(|before| new_keys.0.iter().map(move |after| (before, after))) {
             let issuer = &after.certificate().issuer;
@@ -175,7 +175,7 @@ fn check_crls(new: &Material) -> Result<(), SettingError> {
         let authorities: Vec<_> = trust.certificates.iter().filter(|authority| authority.subject == list.issuer).collect();
         let is_signed = |authority: &&Certificate| lists.iter().any(|it| it.issuer == list.issuer && it.is_signed_by(authority));
         if !authorities.is_empty() && !authorities.iter().any(is_signed) {
-            return refuse(format!("the list of {} is not signed by that authority", list.issuer));
+            return refuse(format!("the revocation list of {} is not signed by that authority", list.issuer));
         }
     }
     Ok(())
@@ -184,7 +184,7 @@ fn check_crls(new: &Material) -> Result<(), SettingError> {
 fn check_no_crl_is_lost(old: &Material, new: &Material) -> Result<(), SettingError> {
     let (Some(before), Some(after)) = (&old.trust.content, &new.trust.content) else { return Ok(()) };
     match after.lost_list(&before.listed_authorities()) {
-        Some(name) => Err(SettingError(format!("{}: the list of {name} is missing", revocation::PROPERTY))),
+        Some(name) => Err(SettingError(format!("{}: the revocation list of {name} is missing", revocation::PROPERTY))),
         None => Ok(()),
     }
 }
@@ -202,7 +202,7 @@ fn check_principal(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), Se
         after if before.iter().any(is_super_user) && !is_super_user(&after) => Err(format!("super.users does not have {after:?}")),
         _ => Ok(()),
     });
-    keeps_rights.map_err(|problem| SettingError(format!("other nodes would refuse the requests of this one: {problem}")))
+    keeps_rights.map_err(|problem| SettingError(format!("other nodes would refuse this node's requests: {problem}")))
 }
 
 /// Checks that each old certificate has a successor with its subject and its alternative names.

@@ -42,7 +42,7 @@ pub(super) fn check(path: &[&Certificate]) -> Result<(), String> {
     for (at, authority) in path.iter().enumerate().skip(1) {
         let Some(encoded) = &authority.extensions.name_constraints else { continue };
         let name = &authority.subject;
-        let constraints = Constraints::parse(encoded).ok_or_else(|| format!("is below {name}, whose name constraints are malformed"))?;
+        let constraints = Constraints::parse(encoded).ok_or_else(|| format!("chains to {name}, whose name constraints are malformed"))?;
         // Self-issued intermediates (key rollover) are exempt from name constraints.
         for below in path[..1].iter().chain(path[1..at].iter().filter(|below| !below.is_self_issued())) {
             constraints.check_certificate(below).map_err(|problem| format!("does not meet the name constraints of {name}: {problem}"))?;
@@ -91,7 +91,7 @@ impl<'a> Constraints<'a> {
             names.extend(Value::read(encoded).and_then(Value::items).ok_or(MALFORMED)?.into_iter().map(GeneralName::of));
         }
         if names.len() * (self.permitted.len() + self.excluded.len()) > MAX_COMPARISONS {
-            return Err("there are too many names".to_owned());
+            return Err("there are too many names to check against the constraints".to_owned());
         }
         names.into_iter().try_for_each(|name| self.check_name(name))
     }

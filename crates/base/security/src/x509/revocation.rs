@@ -68,7 +68,7 @@ impl RevocationList {
         for extension in parsed.extensions().iter().chain(parsed.iter_revoked_certificates().flat_map(|entry| entry.extensions())) {
             match ber::oid(extension.oid.as_bytes()).ok_or(DAMAGED)?.as_str() {
                 ISSUING_DISTRIBUTION_POINT => {
-                    scope = CrlScope::parse(extension.value).ok_or("has a list that is indirect or only for some reasons: use a full list")?;
+                    scope = CrlScope::parse(extension.value).ok_or("has a CRL that is indirect or limited to some revocation reasons: use a full list")?;
                 }
                 DELTA_INDICATOR => return Err("has a delta list, which is not supported: use a full list".to_owned()),
                 oid if extension.critical => return Err(format!("has a list with the unknown critical extension {oid}")),
@@ -139,7 +139,7 @@ impl Revocations {
             // A trusted certificate needs no list, but a list can still revoke it.
             lists.retain(|list| issuer.is_none_or(|issuer| list.is_signed_by(issuer)));
             if demand == CrlCheck::NotRevoked && lists.iter().any(|list| list.names(certificate)) {
-                return Err(if at == 0 { "is revoked".to_owned() } else { format!("is below {}, which is revoked", certificate.subject) });
+                return Err(if at == 0 { "is revoked".to_owned() } else { format!("chains to {}, which is revoked", certificate.subject) });
             }
             lists.retain(|list| list.scope.covers(certificate));
             if needs_list && !lists.iter().any(|list| list.end_before(now).is_none()) {

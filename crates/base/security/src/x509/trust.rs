@@ -172,7 +172,7 @@ impl PathSearch<'_> {
         } else if issuer.extensions.forbids_signing_certificates {
             Some("may not sign certificates: its key usage lacks keyCertSign".to_owned())
         } else if issuer.extensions.max_path_length.is_some_and(|max| authorities_below > max as usize) {
-            Some("allows fewer authorities below it".to_owned())
+            Some("allows fewer authorities below it (path length constraint)".to_owned())
         } else if is_trusted {
             None
         } else {

@@ -162,7 +162,7 @@ impl Server {
                     (StatusCode::UNAUTHORIZED, "Unauthorized".to_owned())
                 }
                 AuthError::LacksRole => (StatusCode::FORBIDDEN, "User cannot access the resource.".to_owned()),
-                AuthError::Unchecked(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("The brokers cannot check the login: {error}")),
+                AuthError::Unchecked(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("Failed to verify the credentials with the brokers: {error}")),
             })?;
             caller = caller.with_permissions(rights);
         }
@@ -175,7 +175,7 @@ impl Server {
 
     fn request_share(&self, holder: &ClientKey) -> Result<Share, Refusal> {
         self.requests.take(holder, 1).ok_or_else(|| {
-            let limits = format!("{} for one client, and {} for all", self.requests.for_one(), self.options.limits.connections);
+            let limits = format!("{} per client, {} in total", self.requests.for_one(), self.options.limits.connections);
             (StatusCode::TOO_MANY_REQUESTS, format!("The limit of requests in progress is reached ({limits}); try again"))
         })
     }
@@ -220,7 +220,7 @@ impl Server {
         match self.responses.take(&caller.holder(), response.body().len().min(self.responses.for_one())) {
             Some(share) => response.map(|body| Bytes::from_owner(MeteredBody { body, _share: share })),
             None => {
-                let message = "The limit of memory for responses that are not read yet is reached; try again";
+                let message = "The memory limit for unread responses is reached; try again";
                 self.refuse(caller, (StatusCode::SERVICE_UNAVAILABLE, message.to_owned()))
             }
         }
@@ -243,7 +243,7 @@ impl Server {
             }
             memory = memory.or_else(|| self.bodies.take(&caller.holder(), 0));
             if !memory.as_mut().is_some_and(|memory| memory.grow(data.len())) {
-                return Err((StatusCode::SERVICE_UNAVAILABLE, "Other requests use all memory for bodies; try again".to_owned()));
+                return Err((StatusCode::SERVICE_UNAVAILABLE, "The memory limit for request bodies is reached; try again".to_owned()));
             }
             bytes.extend_from_slice(&data);
         }

@@ -29,7 +29,7 @@ pub fn logins(keys: &mut Keys, own: Option<Users>, name: &str, java_options: &st
         method.as_deref() == Some("BASIC") && !realm.as_deref().map(jaas_section).transpose()?.unwrap_or_default().is_empty();
     let own = own.filter(|_| !names_section);
     let (users, default_role) = match (method.as_deref(), file, own) {
-        (Some("NONE"), Some(_), _) => bail!("{METHOD}=NONE would turn off the login of {PASSWORD_FILE}; remove one of them"),
+        (Some("NONE"), Some(_), _) => bail!("{METHOD}=NONE would disable the authentication set by {PASSWORD_FILE}; remove one of them"),
         (Some("NONE"), None, _) => return Ok(None),
         (None | Some("BASIC"), Some(file), _) => (read_users(&file)?, "**"),
         (None | Some("BASIC"), None, Some(_)) if roles.as_ref().is_some_and(|roles| roles.iter().all(|role| !role.starts_with('*'))) => {
@@ -71,7 +71,7 @@ fn password_file(realm: Option<&str>, java_options: &str) -> anyhow::Result<Stri
 
 fn read_users(file: &str) -> anyhow::Result<Users> {
     let text = read_text(Path::new(file)).map_err(anyhow::Error::msg)?;
-    Users::parse(&text).map_err(|problem| anyhow!("the password file {file}: {problem}"))
+    Users::parse(&text).map_err(|problem| anyhow!("invalid password file {file}: {problem}"))
 }
 
 pub fn cors(keys: &mut Keys) -> anyhow::Result<Option<Cors>> {

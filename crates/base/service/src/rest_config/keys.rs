@@ -32,7 +32,7 @@ impl Keys {
 
     pub fn boolean(&mut self, key: &str) -> anyhow::Result<Option<bool>> {
         self.text(key)
-            .map(|text| text.to_ascii_lowercase().parse().map_err(|_| anyhow!("{key} is {text:?}; it takes true or false")))
+            .map(|text| text.to_ascii_lowercase().parse().map_err(|_| anyhow!("{key} is {text:?}; expected true or false")))
             .transpose()
     }
 

@@ -79,7 +79,7 @@ impl JavaOptions {
                 continue;
             };
             let text = std::fs::File::open(path).and_then(|file| std::io::read_to_string(std::io::Read::take(file, MAX_FILE_BYTES)));
-            let text = text.map_err(|error| format!("cannot read {path}, which {variable} names: {error}"))?;
+            let text = text.map_err(|error| format!("cannot read {path} (referenced by {variable}): {error}"))?;
             text.lines()
                 .flat_map(|line| words(line).take_while(|word| !word.starts_with('#')))
                 .for_each(|word| self.add_word(variable, word));

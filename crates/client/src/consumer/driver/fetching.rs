@@ -171,7 +171,7 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
                     Err(ConsumerError::OffsetOutOfRange { partition: asked.partition.clone(), offset: asked.offset })
                 }
                 _ => {
-                    tracing::info!(partition = %asked.partition, offset = asked.offset, "the position is out of range");
+                    tracing::info!(partition = %asked.partition, offset = asked.offset, "the fetch position is out of range");
                     observe(&data);
                     state.clear_position(&asked.partition, Prerequisite::Policy);
                     Ok(())

@@ -244,7 +244,7 @@ impl Membership {
         let cluster = self.shared.cluster.clone();
         self.lookups.spawn(async move {
             if let Err(error) = cluster.refresh(Topics::Ids(&ids), AutoCreate::Never).await {
-                tracing::debug!(%error, "could not get the names of the assigned topics");
+                tracing::debug!(%error, "failed to resolve the names of the assigned topics");
             }
         });
     }

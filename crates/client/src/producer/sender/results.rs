@@ -118,7 +118,7 @@ impl Sender {
                     batch.complete(outcome);
                     return;
                 }
-                Err(error) => tracing::warn!(%error, "a batch cannot be split"),
+                Err(error) => tracing::warn!(%error, "failed to split an oversized batch"),
             }
         }
         let what = recovery(code);

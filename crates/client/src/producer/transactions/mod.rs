@@ -459,7 +459,7 @@ impl Transactions {
             return error;
         }
         if self.state.may_become(State::AbortableError) {
-            tracing::info!(%error, "the transaction can only be aborted");
+            tracing::info!(%error, "the transaction hit an abortable error and must be aborted");
             self.state = State::AbortableError;
             self.error = Some(error.clone());
         }
@@ -471,7 +471,7 @@ impl Transactions {
             ClientError::Transaction(_) => error,
             error => TransactionError::Fatal(Box::new(error)).into(),
         };
-        tracing::info!(%error, "the producer can only be closed");
+        tracing::info!(%error, "the producer hit a fatal error and must be closed");
         self.state = State::FatalError;
         self.error = Some(error.clone());
         for job in self.jobs.drain(..) {

@@ -85,7 +85,7 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
         return print_json(session, &causes.iter().map(row).collect::<Value>());
     }
     let Some(first) = causes.first() else {
-        session.warn(format_args!("no dead letters of '{}' wait in {}", queue.connector, queue.topic));
+        session.warn(format_args!("no pending dead letters for '{}' in {}", queue.connector, queue.topic));
         return Ok(());
     };
     let mut table = DetailTable::new(session, &[output::number("COUNT"), output::text("STAGE"), output::text("LAST AT")], "CAUSE");

@@ -153,7 +153,7 @@ impl Queue {
                 return Ok(Some(records));
             }
             if began.elapsed() > limit {
-                return Err(Failure::new(format!("the brokers have sent nothing of {} for {} ms", self.topic, limit.as_millis())).into());
+                return Err(Failure::new(format!("no records received from {} for {} ms", self.topic, limit.as_millis())).into());
             }
         }
     }

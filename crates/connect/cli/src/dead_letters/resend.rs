@@ -25,7 +25,7 @@ use super::queue::{HEADERS, Queue, header, lacks_record, record_time};
 use crate::client::Client;
 use crate::lag::partitions_of;
 
-const INCOMPLETE: &str = "not all were sent; another run continues where this one ended";
+const INCOMPLETE: &str = "some dead letters were not sent; run the command again to resume";
 const OWN_TOPIC: &str = "subscribe the connector to a dedicated topic, and pass that with --to-topic";
 /// The deduplication window, in dead letters. Duplicates further apart are both sent.
 const MAX_SEEN: usize = 1_000_000;
@@ -75,7 +75,7 @@ impl Target {
     }
 
     fn upserts(&self, topic: &str) -> Option<String> {
-        self.has_keys.then(|| format!("these records follow all that is in {topic}, so an upsert would replace newer values by theirs"))
+        self.has_keys.then(|| format!("these records are appended to {topic}, so an upsert would replace newer values with stale ones"))
     }
 }
 
@@ -103,7 +103,7 @@ impl Omitted {
         let named =
             self.commands.iter().map(|it| format!("a record was too large for the queue, and is not sent; to see it: {}", line(it)));
         let more = self.count - self.commands.len();
-        named.chain((more > 0).then(|| format!("{more} more are not sent; the headers of their letters say where they are")))
+        named.chain((more > 0).then(|| format!("{more} more are not sent; their dead-letter headers give their offsets")))
     }
 }
 
@@ -191,7 +191,7 @@ pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Cl
         return Ok(Exit::SUCCESS);
     }
     if plan.is_empty() && omitted.count == 0 {
-        session.warn(format_args!("no dead letters of '{connector}' wait in {}", queue.topic));
+        session.warn(format_args!("no pending dead letters for '{connector}' in {}", queue.topic));
     }
     for (topic, target) in &plan {
         writeln!(session.out, "{} {} to {}.", if is_dry { "Would send" } else { "Sent" }, target.count, line(topic))?;
@@ -297,7 +297,7 @@ async fn write(
             continue;
         }
         let topic = target_of(queue, record, to_topic)?;
-        let target = plan.get_mut(&topic).with_context(|| format!("the queue has changed, and now has a dead letter of {topic}"))?;
+        let target = plan.get_mut(&topic).with_context(|| format!("the queue changed during the resend: new dead letter from {topic}"))?;
         let original = header(record, "partition").filter(|_| to_topic.is_none()).and_then(|partition| partition.parse::<i32>().ok());
         let headers: Vec<RecordHeader> = record.headers.iter().filter(|it| !it.key.starts_with(HEADERS.as_bytes())).cloned().collect();
         let again = ProducerRecord {

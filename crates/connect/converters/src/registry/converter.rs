@@ -131,7 +131,7 @@ impl RegistryConverter {
 
     async fn fetch_target(&self, topic: &str, text: &str, own_name: Option<&str>) -> Result<Target> {
         let schema_type = self.schema_type;
-        let invalid = |error| ConnectError::failed(format!("the record's schema has no valid form in {schema_type}: {error}"));
+        let invalid = |error| ConnectError::failed(format!("cannot convert the record's schema to {schema_type}: {error}"));
         let own = (!text.is_empty()).then(|| ottla_schema::parse(schema_type, text, &[], Strictness::New)).transpose().map_err(invalid)?;
         let name = own.as_ref().and_then(|own| own.name());
         let subject = subject_name(self.strategy, topic, self.part, name.as_deref().or(own_name)).map_err(ConnectError::config)?;
@@ -169,7 +169,7 @@ impl RegistryConverter {
         match (parsed.schema_type(), self.schema_type) {
             // The records of a schema that this converter cannot map are good, so none may be skipped.
             (found, own) if found == own => registry::plan(parsed, dependencies, path, self.options).map_err(ConnectError::failed),
-            (found, own) => Err(ConnectError::data(format!("it is of the type {found}, and the converter is for {own}"))),
+            (found, own) => Err(ConnectError::data(format!("the schema type is {found}, but the converter expects {own}"))),
         }
     }
 
@@ -198,7 +198,7 @@ impl RegistryConverter {
         }
         let plan = writer.schema.parse().map_err(ConnectError::failed).and_then(|parsed| {
             if !path.is_empty() && !has_message(&*parsed, path) {
-                return Err(ConnectError::data("it has no message at the record's indexes"));
+                return Err(ConnectError::data("the schema has no message at the record's indexes"));
             }
             self.plan(&*parsed, &writer.schema.dependencies, path).map(Arc::from)
         });

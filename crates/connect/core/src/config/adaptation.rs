@@ -207,7 +207,7 @@ impl Setting<'_> {
         let defined = definition.keys().iter().filter_map(|key| key.facts().name.strip_prefix(entry.name));
         has_driver.then(|| match near_miss(parameter, drivers::SUPPORTED.split_whitespace().chain(defined)) {
             Some(meant) => Diagnostic::near_miss(&self.written, &format!("{}{meant}", entry.name)),
-            None => Diagnostic::idle(&self.written, "ottla's drivers do without that parameter"),
+            None => Diagnostic::idle(&self.written, "ottla's drivers do not use that parameter"),
         })
     }
 
@@ -218,7 +218,7 @@ impl Setting<'_> {
         let is_of_connection = |property: &str| property == "bootstrap.servers" || is_security_key(property);
         let (kind, reason) = match entry.policy {
             KeyPolicy::ClientPrefix(kind) if is_without_effect(kind, property, self.value) => (kind, "the client does not use that property"),
-            KeyPolicy::ConnectionPrefix if !is_of_connection(property) => (ClientKind::Admin, "its prefix takes only the address and the login"),
+            KeyPolicy::ConnectionPrefix if !is_of_connection(property) => (ClientKind::Admin, "this prefix accepts only addresses and credentials"),
             _ => return None,
         };
         let known = ottla_client::internal::properties(kind);

@@ -105,14 +105,14 @@ impl ConnectorConfig {
     pub fn converter(&self, key: &str) -> Result<Stage<dyn Converter>> {
         match self.any_converter(key, PluginType::Converter)? {
             (class, Instance::Converter(plugin)) => Ok(Stage { class, plugin }),
-            _ => unreachable!("a plugin is found by its type"),
+            _ => unreachable!("plugin lookup returned the wrong type"),
         }
     }
 
     pub fn header_converter(&self) -> Result<Stage<dyn HeaderConverter>> {
         match self.any_converter("header.converter", PluginType::HeaderConverter)? {
             (class, Instance::HeaderConverter(plugin)) => Ok(Stage { class, plugin }),
-            _ => unreachable!("a plugin is found by its type"),
+            _ => unreachable!("plugin lookup returned the wrong type"),
         }
     }
 
@@ -121,12 +121,12 @@ impl ConnectorConfig {
         let mut transforms = Vec::new();
         for alias in items(config, "transforms") {
             let part = SubPlugin::aliased(&self.plugins, config, PluginType::Transformation, alias);
-            let (class, Instance::Transformation(plugin)) = make(&part, config)? else { unreachable!("a plugin is found by its type") };
+            let (class, Instance::Transformation(plugin)) = make(&part, config)? else { unreachable!("plugin lookup returned the wrong type") };
             let common = ConfigDef::new(TRANSFORM_KEYS).parse(&part.settings(config))?;
             let predicate = match common.optional("predicate") {
                 Some(alias) => match make(&SubPlugin::aliased(&self.plugins, config, PluginType::Predicate, alias), config)? {
                     (class, Instance::Predicate(plugin)) => Some((Stage { class, plugin }, !common.boolean("negate"))),
-                    _ => unreachable!("a plugin is found by its type"),
+                    _ => unreachable!("plugin lookup returned the wrong type"),
                 },
                 None => None,
             };
@@ -167,7 +167,7 @@ pub(super) fn make(part: &SubPlugin<'_>, config: &Properties) -> Result<(&'stati
         Factory::HeaderConverter(make) => Instance::HeaderConverter(make(&config)?),
         Factory::Transformation(make) => Instance::Transformation(make(&config)?),
         Factory::Predicate(make) => Instance::Predicate(make(&config)?),
-        Factory::Source(_) | Factory::Sink(_) => unreachable!("a connector is not a part of a config"),
+        Factory::Source(_) | Factory::Sink(_) => unreachable!("a connector cannot be a sub-plugin"),
     };
     Ok((plugin.class, instance))
 }

@@ -126,7 +126,7 @@ pub fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Con
         note_implicit_settings(connector.class, &config, &mut fit);
     }
     for provider in providers_in(&config) {
-        let reads = "ottla reads variables, files and folders";
+        let reads = "ottla supports the env, file and directory providers";
         if FOREIGN_PROVIDERS.iter().any(|foreign| provider.to_ascii_lowercase().contains(foreign)) {
             fit.errors.push(format!("By its name, the provider {provider} needs a jar; {reads}."));
         } else {

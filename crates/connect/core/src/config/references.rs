@@ -140,7 +140,7 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
             }
             // Aliases become the names of keys, which a validation shows.
             let found = match key.as_str() {
-                "transforms" | "predicates" => Err(format!("an alias cannot come from {reference}; write it out")),
+                "transforms" | "predicates" => Err(format!("an alias cannot come from {reference}; use a literal value")),
                 _ => look_up(providers, reference),
             };
             match found {

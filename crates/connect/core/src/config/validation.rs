@@ -53,7 +53,7 @@ async fn validate_here(worker: &WorkerConfig, plugins: &Plugins, raw: &Propertie
         let problems = match tokio::time::timeout(VALIDATION_TIMEOUT, asked).await {
             Ok(Ok(problems)) => problems,
             Ok(Err(error)) => failure(error.to_string()),
-            Err(_) => failure(format!("it got no answer within {} seconds", VALIDATION_TIMEOUT.as_secs())),
+            Err(_) => failure(format!("validation timed out after {} seconds", VALIDATION_TIMEOUT.as_secs())),
         };
         problems.into_iter().for_each(|problem| infos.add(problem));
     }
@@ -276,7 +276,7 @@ impl<'a> Validation<'a> {
             if self.text(key).eq_ignore_ascii_case(&self.worker.values().boolean(key).to_string()) {
                 return;
             }
-            Diagnostic::idle(key, "it is a key of the worker")
+            Diagnostic::idle(key, "it is a worker property")
         } else if let Some(list) = of_alias.or((is_source && key.starts_with(topic_creation::PREFIX)).then_some("topic.creation.groups")) {
             Diagnostic::new(Severity::Warning, key, format!("{key} has no effect, because {list} does not list its alias."))
         } else if is_source && key.starts_with("errors.deadletterqueue.") {

@@ -77,7 +77,7 @@ impl WorkerConfig {
         } else if let Some(key) = counts.iter().find(is_zero) {
             format!("Invalid value 0 for configuration {key}: it must be positive, or -1 to use the broker's default")
         } else if values.string("group.id").is_empty() {
-            "group.id is empty; give the group of the workers a name".to_owned()
+            "group.id is empty; set it to the name of the worker group".to_owned()
         } else if !values.list("inter.worker.verification.algorithms").iter().any(|it| it.eq_ignore_ascii_case(signature)) {
             format!("inter.worker.verification.algorithms must contain {signature}, which is inter.worker.signature.algorithm")
         } else {

@@ -31,21 +31,21 @@ pub(super) const COMMON: &[ConfigKey] = &[
         .default("org.apache.kafka.connect.storage.SimpleHeaderConverter"),
     ConfigKey::new("task.shutdown.graceful.timeout.ms", Long, "How long tasks may take to stop.").default("5000").at_least(0),
     ConfigKey::new("offset.flush.interval.ms", Long, "How often tasks commit their offsets.").default("5000").at_least(0),
-    ConfigKey::new("offset.flush.timeout.ms", Long, "How long a commit may take before it is put off.").default("5000").at_least(1),
-    ConfigKey::new("config.providers", List, "The names of the providers of secrets."),
+    ConfigKey::new("offset.flush.timeout.ms", Long, "The timeout for an offset commit.").default("5000").at_least(1),
+    ConfigKey::new("config.providers", List, "The names of the config providers."),
     ConfigKey::new("connector.client.config.override.policy", String, "Which client properties a connector may override.")
         .default("All")
         .one_of(POLICIES),
     ConfigKey::new("connector.client.config.override.allowlist", List, "The properties that the policy Allowlist allows."),
     ConfigKey::new("topic.creation.enable", Boolean, "Whether sources may create their topics.").default("true"),
-    ConfigKey::new("topic.tracking.enable", Boolean, "Whether the worker notes the topics of each connector.").default("true"),
+    ConfigKey::new("topic.tracking.enable", Boolean, "Whether the worker tracks the topics of each connector.").default("true"),
     ConfigKey::new("topic.tracking.allow.reset", Boolean, "Whether users may reset a connector's topics.").default("true"),
     ConfigKey::new("errors.restart.enable", Boolean, "Whether failed connectors and tasks restart by themselves.").default("true"),
     ConfigKey::new("errors.restart.delay.max.ms", Long, "The longest pause before a restart.").default("60000").at_least(1),
-    ConfigKey::new("worker.tasks.max", Int, "The most tasks in this process. The default follows its limit of open files.").at_least(1),
-    ConfigKey::new("connector.tasks.max", Int, "The most tasks that one connector may make for all workers.").default("1000").at_least(1),
+    ConfigKey::new("worker.tasks.max", Int, "The maximum number of tasks in this process. Defaults from the open file limit.").at_least(1),
+    ConfigKey::new("connector.tasks.max", Int, "The maximum number of tasks per connector, cluster-wide.").default("1000").at_least(1),
     ConfigKey::new("rest.hide.passwords", Boolean, "Whether responses hide the passwords in configs. Java shows them.").default("true"),
-    ConfigKey::new("state.dir", String, "Where the worker notes a connector that ends it. The default is a temporary folder."),
+    ConfigKey::new("state.dir", String, "Where to record connectors that crash the worker. Defaults to a temporary directory."),
 ];
 
 /// The defaults that differ with `KAFKA_CLI_COMPAT=4.3`.
@@ -66,22 +66,22 @@ pub(super) const DISTRIBUTED: &[ConfigKey] = &[
         "enabled",
     ]),
     ConfigKey::new("worker.sync.timeout.ms", Int, "How long a worker may take to catch up with the configs.").default("3000"),
-    ConfigKey::new("worker.unsync.backoff.ms", Int, "How long a worker that has not caught up stays away.").default("300000"),
+    ConfigKey::new("worker.unsync.backoff.ms", Int, "The rejoin backoff after failing to catch up with configs.").default("300000"),
     ConfigKey::new("internal.topics.automatic.creation.enable", Boolean, "Whether the worker creates its missing topics.").default("true"),
     ConfigKey::new("config.storage.topic", String, "The topic of the configs.").required().check(topic_name::validate),
-    ConfigKey::new("config.storage.replication.factor", Short, "The replicas of a new topic of configs.").default("3").at_least(-1),
+    ConfigKey::new("config.storage.replication.factor", Short, "The config topic's replication factor.").default("3").at_least(-1),
     ConfigKey::new("offset.storage.topic", String, "The topic of the offsets of sources.").required().check(topic_name::validate),
-    ConfigKey::new("offset.storage.partitions", Int, "The partitions of a new topic of offsets.").default("25").at_least(-1),
-    ConfigKey::new("offset.storage.replication.factor", Short, "The replicas of a new topic of offsets.").default("3").at_least(-1),
+    ConfigKey::new("offset.storage.partitions", Int, "The offset topic's partition count.").default("25").at_least(-1),
+    ConfigKey::new("offset.storage.replication.factor", Short, "The offset topic's replication factor.").default("3").at_least(-1),
     ConfigKey::new("status.storage.topic", String, "The topic of the statuses.").required().check(topic_name::validate),
-    ConfigKey::new("status.storage.partitions", Int, "The partitions of a new topic of statuses.").default("5").at_least(-1),
-    ConfigKey::new("status.storage.replication.factor", Short, "The replicas of a new topic of statuses.").default("3").at_least(-1),
+    ConfigKey::new("status.storage.partitions", Int, "The status topic's partition count.").default("5").at_least(-1),
+    ConfigKey::new("status.storage.replication.factor", Short, "The status topic's replication factor.").default("3").at_least(-1),
     ConfigKey::new("connect.protocol", String, "The newest protocol that the worker offers.").default("sessioned").one_of(&[
         "eager",
         "compatible",
         "sessioned",
     ]),
-    ConfigKey::new("scheduled.rebalance.max.delay.ms", Int, "How long the tasks of a lost worker wait for it.")
+    ConfigKey::new("scheduled.rebalance.max.delay.ms", Int, "The delay before a lost worker's tasks are reassigned.")
         .default("300000")
         .at_least(0),
     ConfigKey::new("inter.worker.key.ttl.ms", Int, "How long a session key lasts.").default("3600000").at_least(0),
@@ -97,7 +97,7 @@ pub(super) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("rest.port", "as in Kafka 3, the port belongs in listeners=http://HOST:PORT"),
     ("rest.host.name", "as in Kafka 3, the address belongs in listeners=http://HOST:PORT"),
     ("metric.reporters", "they are Java classes"),
-    ("metrics.", "the worker keeps no samples"),
+    ("metrics.", "the worker does not sample metrics"),
     ("internal.key.converter", "the internal topics always hold JSON"),
     ("internal.value.converter", "the internal topics always hold JSON"),
     ("key.converter.plugin.version", "each plugin has one version"),
@@ -108,5 +108,5 @@ pub(super) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("offset.storage.cleanup.policy", "that topic is always compacted"),
     ("status.storage.cleanup.policy", "that topic is always compacted"),
     ("consumer.enable.auto.commit", "a sink commits only what it has written"),
-    ("producer.transactional.id", "each task has an id of its own"),
+    ("producer.transactional.id", "each task has its own id"),
 ];

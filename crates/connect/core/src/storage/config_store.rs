@@ -115,8 +115,8 @@ impl ConfigStore {
         let log = TopicLog::open(topic, clients, Box::new(apply)).await?;
         if log.partition_count() != 1 {
             return Err(ConnectError::config(format!(
-                "the topic {}, which {} names, has {} partitions, but configs need the order of a single one; name another topic, or \
-                 delete this one if it is empty",
+                "the topic {}, set by {}, has {} partitions, but a config topic must have exactly one; name another topic, or delete \
+                 this one if it is empty",
                 topic.name,
                 topic.key,
                 log.partition_count()
@@ -173,7 +173,7 @@ impl Writer {
         if let Some(Topic { name, transactional: Some(config), .. }) = &self.store.topic
             && self.claim.as_ref().is_none_or(|(claimed, _)| *claimed != term)
         {
-            let failed = |error| failure(format_args!("cannot become the writer of the topic {name}"), &error);
+            let failed = |error| failure(format_args!("failed to claim write access to the topic {name}"), &error);
             *self.claim = None;
             let producer = start_producer(config).await.map_err(failed)?;
             producer.init_transactions().await.map_err(failed)?;

@@ -91,7 +91,7 @@ impl TopicLog {
     /// wait for them: [`TopicLog::read_to_end`] does.
     pub async fn open(topic: &InternalTopic, clients: &LogClients, apply: Apply) -> Result<TopicLog> {
         let name = topic.name.clone();
-        let failed = |error: ClientError| failure(format_args!("cannot open the topic {}", topic.name), &error);
+        let failed = |error: ClientError| failure(format_args!("failed to open the topic {}", topic.name), &error);
         let mut admin = clients.admin.clone();
         admin.entry("request.timeout.ms".to_owned()).or_insert_with(|| ADMIN_REQUEST_TIMEOUT_MS.to_owned());
         let admin = Admin::connect(&config_with(ClientKind::Admin, &admin, &[])?).await.map_err(failed)?;

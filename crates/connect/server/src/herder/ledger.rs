@@ -54,7 +54,7 @@ impl Herder {
             return refuse(format!("Connector {name} cannot read a table again; only sources that follow a database's log can"));
         }
         if tables.iter().any(|table| table.trim().is_empty() || table.len() > MAX_TABLE_BYTES) {
-            return refuse(format!("A table's name has 1 to {MAX_TABLE_BYTES} bytes"));
+            return refuse(format!("A table name must be 1 to {MAX_TABLE_BYTES} bytes long"));
         }
         // Catch up first, to see requests that other workers accepted or that just started.
         core.store(&[]).await?;
@@ -88,7 +88,7 @@ impl Herder {
         let mut open = core.statuses.read().snapshots.get(name).cloned().unwrap_or_default();
         open.retain(|_, snapshot| !snapshot.state.has_ended());
         if let Some(table) = tables.iter().find(|table| open.values().all(|snapshot| snapshot.table != **table)) {
-            let message = format!("No snapshot of {table} waits or runs; write the table as the status of {name} has it");
+            let message = format!("No snapshot of {table} is pending or running; use the table name shown in the status of {name}");
             return Err(HerderError::NotFound(message));
         }
         open.retain(|_, snapshot| tables.is_empty() || tables.contains(&snapshot.table.as_str()));

@@ -38,7 +38,7 @@ impl Signing {
     pub(super) fn new(config: &Config) -> anyhow::Result<Signing> {
         let find = |key: &str, name: &str| {
             let found = ALGORITHMS.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
-            found.with_context(|| format!("{key} has {name}; use HmacSHA256, HmacSHA384, HmacSHA512 or HmacSHA1"))
+            found.with_context(|| format!("invalid {key} value {name}; use HmacSHA256, HmacSHA384, HmacSHA512 or HmacSHA1"))
         };
         let one = |key: &str| find(key, config.string(key));
         let (key_algorithm, signs_with) = (one("inter.worker.key.generation.algorithm")?, one("inter.worker.signature.algorithm")?);

@@ -42,7 +42,7 @@ pub(super) fn new_key() -> anyhow::Result<(Vec<u8>, ClientTls)> {
 /// Returns the content of the first block of a PEM text.
 fn der(pem: &str) -> anyhow::Result<Vec<u8>> {
     let base64: String = pem.trim_start().lines().skip(1).take_while(|line| !line.starts_with('-')).collect();
-    STANDARD.decode(base64).context("a new key is not PEM")
+    STANDARD.decode(base64).context("the generated key is not valid PEM")
 }
 
 fn store(key: &[u8], certificate: &[u8], authority: &[u8]) -> anyhow::Result<Vec<u8>> {

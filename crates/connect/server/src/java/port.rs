@@ -100,11 +100,11 @@ impl JavaClient {
         let is_connects = if status.is_success() { !json.is_null() || response.body().is_empty() } else { json["error_code"].is_number() };
         match status {
             StatusCode::UNAUTHORIZED => Err(("it refuses the login; check java.user and java.password".to_owned(), false)),
-            StatusCode::LOOP_DETECTED => Err(("it is a worker of ottla that passes on connectors; correct java.url".to_owned(), false)),
+            StatusCode::LOOP_DETECTED => Err(("this is a forwarding ottla worker, not a Java worker; correct java.url".to_owned(), false)),
             _ if is_rebalance(status, &json) => Ok((StatusCode::CONFLICT, conflict(json))),
             _ if is_connects => Ok((status, json)),
             // A starting worker, or a proxy in front of one, responds like this.
-            _ => Err((format!("it answers with HTTP {status}, and not as Kafka Connect does"), status.is_server_error())),
+            _ => Err((format!("received HTTP {status}, which is not a Kafka Connect response"), status.is_server_error())),
         }
     }
 
@@ -123,7 +123,7 @@ impl JavaClient {
                 (StatusCode::OK, info) => return Ok(Some(info)),
                 (StatusCode::NOT_FOUND, _) => return Ok(None),
                 (StatusCode::CONFLICT, _) => sleep(REBALANCE_PAUSE).await,
-                (status, _) => return Err(Unavailable(format!("Java's worker answers with HTTP {status} when asked for {name}"))),
+                (status, _) => return Err(Unavailable(format!("Java's worker returned HTTP {status} for connector {name}"))),
             }
         }
     }

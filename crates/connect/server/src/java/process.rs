@@ -82,7 +82,7 @@ impl Process {
         let mut guard = Command::new("/bin/sh");
         guard.args(["-c", GUARD, "ottla-java-guard"]).arg(&folder.0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut guard = guard.process_group(0).spawn().context("cannot run /bin/sh")?;
-        let group = guard.id().and_then(|id| i32::try_from(id).ok()).context("/bin/sh has ended at once")?;
+        let group = guard.id().and_then(|id| i32::try_from(id).ok()).context("/bin/sh exited immediately")?;
 
         // A program that grabs the port meanwhile lacks the key, and the next run picks a new port.
         let address = std::net::TcpListener::bind((HOST, 0)).and_then(|socket| socket.local_addr()).context("cannot find a free port")?;
@@ -119,7 +119,7 @@ impl Process {
             let _ = kill_process(pid, Signal::TERM);
         }
         if timeout(STOP_TIMEOUT, self.java.wait()).await.is_err() {
-            warn!("Java's worker has not stopped within {} seconds, and is killed", STOP_TIMEOUT.as_secs());
+            warn!("Java's worker did not stop within {} seconds; killing it", STOP_TIMEOUT.as_secs());
         }
         self.kill().await;
     }

@@ -53,7 +53,7 @@ pub(crate) async fn supervise(
         never = working => match never {},
         _ = stop => {}
     }
-    supervisor.stop("Java's worker stops with this one").await;
+    supervisor.stop("Java's worker is shutting down with this worker").await;
 }
 
 /// Warns if Java support is off but the group still has jar connectors, which it cannot list.
@@ -105,7 +105,7 @@ impl Supervisor<'_> {
                 () = herder.until_follower() => {}
                 never = self.keep_running(settings) => match never {},
             }
-            self.stop("Java's worker runs beside the leader, which is another worker").await;
+            self.stop("Java's worker runs only on the leader, and this worker is a follower").await;
             herder.until_leader().await;
             self.java.set_link(LinkState::Starting(Unavailable::starting()));
         }

@@ -307,7 +307,7 @@ impl JavaWorkers {
 
 async fn listed_by(port: &JavaClient) -> Result<Connectors> {
     let all = port.get("/connectors?expand=info").await?;
-    let all = all.as_object().ok_or_else(|| Unavailable("Java's worker has no list of connectors; check java.url".to_owned()))?;
+    let all = all.as_object().ok_or_else(|| Unavailable("Java's worker returned no connector list; check java.url".to_owned()))?;
     Ok(all.iter().filter_map(|(name, it)| Some((name.clone(), JavaConnector::of_info(&it["info"])?))).collect())
 }
 

@@ -176,7 +176,7 @@ impl Api for Rest {
             let response = match self.respond(&request).await {
                 Ok(response) => response,
                 Err(RestError::Status(status, message)) => with_error(status, &message),
-                Err(RestError::Forward(url)) => with_error(StatusCode::CONFLICT, &format!("The worker at {url} has to handle this")),
+                Err(RestError::Forward(url)) => with_error(StatusCode::CONFLICT, &format!("This request must be handled by the worker at {url}")),
             };
             debug!("{} {}: {}", request.method(), request.uri(), response.status().as_u16());
             response
@@ -229,7 +229,7 @@ impl Monitored for Rest {
     fn report(&self, failure: Failure) {
         match failure {
             Failure::Accept(error) => warn!("cannot accept a connection: {error}"),
-            Failure::Handshake(address, error) => info!("the TLS handshake with {address} has failed: {error}"),
+            Failure::Handshake(address, error) => info!("TLS handshake with {address} failed: {error}"),
             Failure::Connection(address, error) => debug!("the connection from {address} has ended: {error}"),
             Failure::TooLong(address) | Failure::Evicted(address) => debug!("closed the stalled connection from {address}"),
         }

@@ -208,7 +208,7 @@ impl RestConfig<'_> {
         if endpoints.iter().all(|endpoint| endpoint.listener.tls.is_none()) && self.text("rest.advertised.listener").is_none() {
             return Ok(None);
         }
-        Ok(Some(Arc::new(ClientTls::new(&self.tls_settings(TLS_PREFIX)).context("the TLS for requests to other workers")?)))
+        Ok(Some(Arc::new(ClientTls::new(&self.tls_settings(TLS_PREFIX)).context("failed to configure TLS for requests to other workers")?)))
     }
 
     /// Returns the URL under which other workers reach this one, such as `http://host:8083/`.
@@ -276,7 +276,7 @@ fn password_file() -> anyhow::Result<String> {
 /// Differs: with an empty file Java admits everybody.
 fn read_users(file: &str) -> anyhow::Result<Users> {
     let text = read_text(Path::new(file)).map_err(anyhow::Error::msg)?;
-    let entries = properties::parse(&text).with_context(|| format!("the password file {file}"))?;
+    let entries = properties::parse(&text).with_context(|| format!("failed to load the password file {file}"))?;
     if entries.is_empty() || entries.values().any(String::is_empty) {
         bail!("the password file {file} needs at least one line, and USER=PASSWORD in each");
     }

@@ -115,7 +115,7 @@ impl Connectors<'_> {
             ConnectorRoute::ResetOffsets => ok(&json!({"message": herder.modify_offsets(name, None).await?})),
             // A misspelt parameter would mean all tables.
             ConnectorRoute::ClearLedger | ConnectorRoute::CancelSnapshots if self.call.has_other_parameters(&["table", "forward"]) => {
-                return Err(RestError::bad_request("This request takes only the parameter table, once for each"));
+                return Err(RestError::bad_request("This request accepts only the parameter table, repeated per table"));
             }
             ConnectorRoute::ClearLedger => ok(&json!({"cleared": herder.clear_ledger(name, &self.call.parameters("table")).await?})),
             ConnectorRoute::RequestSnapshots => {

@@ -100,7 +100,7 @@ impl Monitored for FlowProbes {
     fn report(&self, failure: Failure) {
         match failure {
             Failure::Accept(error) => warn!("cannot accept a connection for metrics: {error}"),
-            other => debug!("a connection for metrics has ended: {other:?}"),
+            other => debug!("metrics connection closed: {other:?}"),
         }
     }
 }

@@ -65,8 +65,8 @@ impl Peers {
             return Ok(());
         }
         Err(format!(
-            "The worker that has to handle this advertises {url}, as this one does. Unless it is this one before a restart, give each \
-             worker its own listeners or rest.advertised.host.name"
+            "The target worker advertises {url}, as this one does. Unless this worker just restarted, give each worker its own \
+             listeners or rest.advertised.host.name"
         ))
     }
 

@@ -43,7 +43,7 @@ pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
         bail!("{}", reasons.join("; "));
     }
     for reason in reasons {
-        error!(target: LOGGER, "{reason}. Its flows copy nothing, and keep trying");
+        error!(target: LOGGER, "{reason}. Flows from this cluster copy nothing, and keep retrying");
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use ottla_connector_mirror::keys::SOURCE_CLASS;
 
 /// Each old key with the reason why it changes nothing.
 pub(super) const REMOVED: [(&str, &str); 3] = [
-    ("use.incremental.alter.configs", "configs are always changed one by one, as since Kafka 4.0"),
+    ("use.incremental.alter.configs", "configs are always altered incrementally, as since Kafka 4.0"),
     ("add.source.alias.to.metrics", "the metrics always have the label source, as since Kafka 4.0"),
     ("auto.include.jmx.reporter", "ottla has no JMX; metrics.listener=HOST:PORT serves metrics"),
 ];

@@ -191,13 +191,13 @@ impl<'a> File<'a> {
         if let Some((source, rest)) = key.split_once("->") {
             let Some((target, own)) = self.split_alias(rest).filter(|(target, _)| self.clusters.contains(source) && *target != source)
             else {
-                return Some("a flow needs two different aliases that clusters lists".to_owned());
+                return Some("a flow needs two different aliases from the clusters property".to_owned());
             };
             return match own {
                 "enabled" | "emit.heartbeats.enabled" => None,
                 _ if !self.pairs.contains(&(source, target)) => Some(format!("{source}->{target}.enabled is not true")),
                 _ if own.starts_with("producer.") && !own.starts_with("producer.override.") => {
-                    Some(format!("only offset syncs get it; for the records, write {target}.{own}"))
+                    Some(format!("it applies only to offset syncs; for the records, write {target}.{own}"))
                 }
                 _ => why_not_of_connector(old_keys::successor(own).unwrap_or(own)),
             };
@@ -219,7 +219,7 @@ impl<'a> File<'a> {
                 false if is_target || is_connection_key(own) => None,
                 false if is_own(own) => Some(format!("it is a key of a flow, as in {alias}->TARGET.{own}")),
                 false => {
-                    Some(format!("{alias} is only read, so it takes its address, its login, and keys of consumer., producer. or admin."))
+                    Some(format!("{alias} is only a source, so only its address, credentials and consumer., producer. or admin. keys apply"))
                 }
             };
         }

@@ -81,7 +81,7 @@ impl Layout {
             return Err(problem("file.delim", "expected text without digits and slashes"));
         }
         if extension.contains('/') {
-            return Err(problem("format.bytearray.extension", "it must not have a slash"));
+            return Err(problem("format.bytearray.extension", "the value must not contain a slash"));
         }
         Ok(Layout {
             topics_dir: clean(config.string("topics.dir")).map_err(|reason| problem("topics.dir", reason))?,
@@ -151,7 +151,7 @@ impl Layout {
             }
         }
         if folder.len() > MAX_FOLDER_BYTES || folder.split('/').any(|segment| segment.len() > MAX_SEGMENT_BYTES) {
-            return Err(ConnectError::data("the record makes the name of its folder too long"));
+            return Err(ConnectError::data("the record's folder name is too long"));
         }
         Ok(if self.topics_dir.is_empty() { folder.split_off(1) } else { folder })
     }

@@ -223,7 +223,7 @@ impl SinkTask for ObjectTask {
             if self.rotations > cuts_before && began.elapsed() >= self.time_slice {
                 self.record_partial_put(&records[..index], rejections);
                 let count = records.len();
-                return Err(ConnectError::retriable(format!("only {index} of {count} records took half of max.poll.interval.ms")));
+                return Err(ConnectError::retriable(format!("processed only {index} of {count} records within half of max.poll.interval.ms")));
             }
             match self.add(record, now_ms, &mut bytes).await {
                 Err(error) if error.kind() == ErrorKind::Data => {

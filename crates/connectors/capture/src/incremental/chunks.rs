@@ -106,7 +106,7 @@ impl<T: Send + 'static> Background<T> {
         match self.result.try_recv() {
             Ok(result) => Some(result),
             Err(TryRecvError::Empty) => None,
-            Err(TryRecvError::Closed) => Some(Err(ConnectError::failed("its reader has ended unexpectedly"))),
+            Err(TryRecvError::Closed) => Some(Err(ConnectError::failed("the snapshot reader exited unexpectedly"))),
         }
     }
 }
@@ -158,7 +158,7 @@ impl<R: Reader> Chunks<R> {
             Stage::Waiting(Read { found: ReadResult::Definition(_), .. }) if !self.snapshots.orders().is_empty() => {}
             stage @ Stage::Waiting(_) => {
                 self.stage = stage;
-                self.report_stall(log, now, "it waits until the stream has caught up with the server");
+                self.report_stall(log, now, "waiting until the stream has caught up with the server");
             }
             stage => self.stage = stage,
         }
@@ -239,7 +239,7 @@ impl<R: Reader> Chunks<R> {
                 }
             },
             Stage::Reading(work) => match work.take() {
-                None => return self.report_stall(log, now, "the server has not answered its query yet"),
+                None => return self.report_stall(log, now, "the server has not answered the chunk query yet"),
                 Some(Ok((reader, read))) => {
                     (self.reader, self.stage) = (Some(reader), Stage::Waiting(read));
                     return;
@@ -317,9 +317,10 @@ impl<R: Reader> Chunks<R> {
         let reason = match spoiled {
             RereadReason::Replaced => "the table is truncated or altered during each query",
             RereadReason::TooManyChanges => "too many rows change during each query",
-            RereadReason::OtherColumns => "its changes have other columns than the table: restart the task, and ask again",
+            RereadReason::OtherColumns => "change events and the table have different columns: restart the task, and retry",
             RereadReason::Unidentified => {
-                "it changes during each query, and its events do not tell which row: give it a primary key, or ask again when it is quiet"
+                "the table changes during each query, and its events do not identify the row: give it a primary key, or retry when it \
+                 is idle"
             }
         };
         if spoiled != RereadReason::TooManyChanges {

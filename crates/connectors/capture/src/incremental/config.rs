@@ -15,17 +15,17 @@ const TABLE: &str = "signal.data.collection";
 const WRITES_NOTHING: &str = "Has no effect: a snapshot writes nothing to the database.";
 
 const fn secret(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Password, "A secret of the consumer of signals.")
+    ConfigKey::new(name, Password, "A secret for the signal consumer.")
 }
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new(TABLE, Text, "The qualified name of the table of signals, which is then captured too."),
-    ConfigKey::new(CHANNELS, List, "Where signals come from: source, which is that table, and kafka.").default("source"),
+    ConfigKey::new(CHANNELS, List, "The signal channels: source (the signal table) and kafka.").default("source"),
     ConfigKey::new("signal.poll.interval.ms", Long, "Has no effect: signals are handled as they arrive.")
         .default("5000")
         .at_least(1),
     ConfigKey::new("signal.kafka.topic", Text, "The topic of signals. The default is PREFIX-signal."),
-    ConfigKey::new("signal.kafka.bootstrap.servers", Text, "That topic's cluster. The default is the worker's."),
+    ConfigKey::new("signal.kafka.bootstrap.servers", Text, "The signal topic's brokers. Defaults to the worker's."),
     ConfigKey::new("signal.kafka.groupId", Text, "The group whose committed offsets say where the first task begins to read signals.")
         .default("kafka-signal"),
     ConfigKey::new("signal.kafka.poll.timeout.ms", Int, "Has no effect: the stream never waits for signals.").default("0").at_least(0),
@@ -73,7 +73,7 @@ pub(crate) fn problems(config: &Config) -> Vec<ConfigProblem> {
     let known = properties(ClientKind::Consumer);
     for key in config.with_prefix(CONSUMER).into_keys() {
         if !known.iter().any(|(name, _)| *name == key) && !key.starts_with("sasl.") && !key.starts_with("ssl.") {
-            refuse(&format!("{CONSUMER}{key}"), format!("The consumer of signals does not have {key}. Remove it."));
+            refuse(&format!("{CONSUMER}{key}"), format!("The signal consumer does not support {key}. Remove it."));
         }
     }
     problems

@@ -155,7 +155,7 @@ async fn next<R: Reader>(reader: &mut R, job: &Job, plan: &Plan, limit: usize) -
     let piece = reader.scan(&Scan { columns: &plan.columns, order: &plan.order, after, last: Some(&last), condition, limit }).await?;
     let (has_more, room) = ((piece.is_cut || piece.rows.len() >= limit) && piece.key != last, piece.room());
     if has_more && after == Some(&piece.key) {
-        let problem = format!("the server does not compare {order} as it sorts it");
+        let problem = format!("the server's comparison and sort order disagree for {order}");
         return Err(ConnectError::failed(format!("{problem}: send a signal with another column as its surrogate-key")));
     }
     Ok(Chunk { rows: piece.rows, cursor: has_more.then_some(Cursor { order, after: piece.key, last }), room })

@@ -64,7 +64,7 @@ impl Signal {
         };
         let id = message.get("id").and_then(Json::as_str).map_or(place, str::to_owned);
         let data = message.get_mut("data").map(Json::take).unwrap_or_default();
-        let kind = message.get("type").and_then(Json::as_str).ok_or_else(|| "it has no type, such as execute-snapshot".to_owned());
+        let kind = message.get("type").and_then(Json::as_str).ok_or_else(|| "the signal has no type, such as execute-snapshot".to_owned());
         Signal { id, millis, action: kind.and_then(|kind| action(kind, data)) }
     }
 }
@@ -72,7 +72,7 @@ impl Signal {
 fn json(bytes: &[u8]) -> Result<Json, String> {
     match bytes.trim_ascii() {
         [] => Ok(Json::Null),
-        bytes if bytes.len() > MAX_BYTES => Err(format!("it has more than {MAX_BYTES} bytes: send several")),
+        bytes if bytes.len() > MAX_BYTES => Err(format!("the signal has more than {MAX_BYTES} bytes: split it")),
         bytes => serde_json::from_slice(bytes).map_err(|error| format!("it is not JSON: {error}")),
     }
 }
@@ -105,7 +105,7 @@ fn execute(data: &JsonMap) -> Result<Action, String> {
     for entry in list(data, "additional-conditions")? {
         let field = |name| entry.as_object().and_then(|entry| text(entry, name).ok()?);
         let (Some(tables), Some(filter)) = (field("data-collection"), field("filter")) else {
-            return Err("each of its additional-conditions must have the strings data-collection and filter".to_owned());
+            return Err("each additional-conditions entry must have the strings data-collection and filter".to_owned());
         };
         conditions.push(Condition { tables, filter });
     }

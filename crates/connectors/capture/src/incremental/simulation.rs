@@ -346,7 +346,7 @@ async fn simulate(seed: u64) {
                 let first = topic.len();
                 chunks.step(&mut stream, now, &mut topic);
                 for (id, row) in topic[first..].iter().map(row_of) {
-                    assert_eq!(Some(&row), world.lock().states[stream.position].0.get(&id), "seed {seed}: row {id} is not the stream's");
+                    assert_eq!(Some(&row), world.lock().states[stream.position].0.get(&id), "seed {seed}: row {id} differs from the stream");
                 }
             }
         }
@@ -360,7 +360,7 @@ async fn simulate(seed: u64) {
         false => assert_eq!(&copy, table, "seed {seed}"),
     }
     if is_exactly_once {
-        assert_eq!(read.iter().collect::<BTreeSet<_>>().len(), read.len(), "seed {seed}: a row has come twice");
+        assert_eq!(read.iter().collect::<BTreeSet<_>>().len(), read.len(), "seed {seed}: duplicate row");
         assert_eq!(database.outcome, Some(SnapshotProgress::Done(read.len() as u64)), "seed {seed}");
     }
 }

@@ -82,7 +82,7 @@ impl Columns {
     pub(super) fn layout(&self, row: &Schema, table: &str) -> Result<Layout> {
         let config = &self.config;
         let find = |column: &str, key: &str| {
-            let advice = "name another, or keep the table from EventRouter with a predicate";
+            let advice = "choose another column, or exclude the table from EventRouter with a predicate";
             row.index_of(column).ok_or_else(|| ConnectError::config(format!("{table} has no column {column} for {key}: {advice}")))
         };
         let required = |key: &str| find(config.string(key), key);
@@ -192,7 +192,7 @@ impl Row<'_> {
             (Value::String(text), Some(Unit::Text)) => text.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_millisecond),
             _ => None,
         };
-        millis.filter(|millis| *millis >= 0).map(Some).ok_or_else(|| self.bad(place, "is not an instant from 1970 on, as a record needs"))
+        millis.filter(|millis| *millis >= 0).map(Some).ok_or_else(|| self.bad(place, "is not a valid record timestamp (1970 or later)"))
     }
 
     fn bad(&self, place: usize, problem: &str) -> ConnectError {

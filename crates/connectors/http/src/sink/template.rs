@@ -27,7 +27,7 @@ impl Template {
     pub(super) fn parse_url(text: &str) -> Result<Template, &'static str> {
         let template = Template::parse(text)?;
         if template.0.len() > 1 && !template.0[0].split_once("://").is_some_and(|(_, rest)| rest.contains(['/', '?'])) {
-            return Err("a variable may only stand in the path or in the query");
+            return Err("variables are allowed only in the path or the query");
         }
         url::parse(&template.0.join(""))?;
         Ok(template)
@@ -57,7 +57,7 @@ impl Template {
     pub(super) fn fill_url(&self, record: &Record) -> Result<String> {
         let url = self.fill_with(record, &|name, value| match value.as_str() {
             // These change the path even when escaped, so a DELETE could hit a whole collection.
-            "" | "." | ".." => Err(ConnectError::data(format!("${{{name}}} is {value:?}, which cannot stand in a URL"))),
+            "" | "." | ".." => Err(ConnectError::data(format!("${{{name}}} is {value:?}, which is not allowed in a URL"))),
             _ => Ok(url::escape(&value)),
         })?;
         url::parse(&url).map_err(|_| ConnectError::data("the record makes the URL too long"))?;

@@ -54,12 +54,12 @@ impl<'a> Event<'a> {
             return flat(Kind::Row);
         };
         if schema.is_none() {
-            let reason = "a change event without its schema does not say what its numbers and strings mean";
+            let reason = "a change event without its schema cannot be mapped to column types";
             return Err(ConnectError::failed(format!("{reason}; set value.converter.schemas.enable=true here and in the source")));
         }
         if value.get("updateDescription").is_some() {
             let advice = "add the transform io.debezium.connector.mongodb.transforms.ExtractNewDocumentState";
-            return Err(ConnectError::failed(format!("an event of MongoDB has its document as text; {advice}")));
+            return Err(ConnectError::failed(format!("a MongoDB event carries its document as a JSON string; {advice}")));
         }
         let kind = match op.as_str() {
             "c" | "r" => Kind::Row,

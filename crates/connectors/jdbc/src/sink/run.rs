@@ -18,7 +18,7 @@ use crate::time::Moment;
 
 /// The maximum number of pipelined statements under one timeout.
 const PIPELINE: usize = 100;
-const WIDEN: &str = "; documents differ in their types, so give the column one that holds all, such as DOUBLE PRECISION or TEXT";
+const WIDEN: &str = "; documents differ in their types, so use a wider column type, such as DOUBLE PRECISION or TEXT";
 
 pub(super) struct Run<'a> {
     settings: &'a Settings,
@@ -57,7 +57,7 @@ impl<'a> Run<'a> {
         // which may be the record's key.
         let mut columns = HashSet::new();
         if let Some(TargetColumn { column, .. }) = targets.iter().find(|it| !columns.insert(&it.column.name)) {
-            let message = format!("two fields have the column {}; rename one with ReplaceField", column.name);
+            let message = format!("two fields map to the column {}; rename one with ReplaceField", column.name);
             return Err(if has_schema { ConnectError::failed(message) } else { ConnectError::data(message) });
         }
         let needs_value = |column: &&Column| has_schema && !column.nullable && !column.has_default && !column.auto_increment;

@@ -131,7 +131,7 @@ struct Task {
 impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         match tokio::time::timeout(Duration::from_millis(250), self.batches.recv()).await {
-            Ok(batch) => batch.unwrap_or_else(|| Err(ConnectError::failed("the reader of the tables has ended"))),
+            Ok(batch) => batch.unwrap_or_else(|| Err(ConnectError::failed("the table reader exited unexpectedly"))),
             Err(_) => Ok(SourceBatch::default()),
         }
     }

@@ -21,7 +21,7 @@ impl Position {
         let is_valid = |(key, value): (&String, &serde_json::Value)| KEYS.contains(&key.as_str()) && (value.is_i64() || value.is_null());
         let [id, ms, nanos] = KEYS.map(|key| offset.get(key).and_then(serde_json::Value::as_i64));
         if !offset.iter().all(is_valid) || nanos.is_some_and(|nanos| !(0..1_000_000_000).contains(&nanos)) {
-            return Err(ConnectError::config("an offset has whole numbers under the keys incrementing, timestamp and timestamp_nanos"));
+            return Err(ConnectError::config("an offset must have integers under the keys incrementing, timestamp and timestamp_nanos"));
         }
         // The nanoseconds replace the whole fraction of the second.
         let instant = |ms: i64| match nanos {

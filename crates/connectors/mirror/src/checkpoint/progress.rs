@@ -20,7 +20,7 @@ macro_rules! gauge {
 }
 
 const LATENCY: Gauge<'_> = gauge!("checkpoint_latency_ms", "The age of checkpoints when the target acknowledged them.");
-const STALENESS: Gauge<'_> = gauge!("staleness_ms", "The time since a round for the group has last ended without an error.");
+const STALENESS: Gauge<'_> = gauge!("staleness_ms", "The time since the group's last successful checkpoint round.");
 const UNTRANSLATED: Gauge<'_> = gauge!("untranslated_partitions", "The copied partitions in which the group's offset has no checkpoint.");
 
 struct Group {

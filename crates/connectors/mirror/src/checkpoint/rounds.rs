@@ -95,7 +95,7 @@ impl Rounds {
     pub(super) async fn run(mut self, sender: mpsc::Sender<Vec<Checkpoint>>, progress: Arc<Progress>) -> Result<()> {
         let Some(interval) = self.flow.interval("emit.checkpoints") else { return Ok(()) };
         if let Err(error) = self.read_checkpoints().await {
-            self.context.warn(&format!("{error}; a checkpoint may now be behind an earlier one"));
+            self.context.warn(&format!("{error}; checkpoints may move backwards"));
         }
         let commit_interval = self.flow.interval("sync.group.offsets");
         let (mut next_checkpoints, mut next_commits) = (Instant::now(), commit_interval.map(|_| Instant::now()));
@@ -298,7 +298,7 @@ async fn read_to_end(flow: &Flow, side: Side, topic: &str, reader: &mut Reader, 
     let end = reader.stable_end().await.map_err(|error| flow.failure(side, &doing, &error))?;
     loop {
         let next =
-            timeout(limit, reader.next(end)).await.map_err(|_| flow.failure(side, &doing, &"no record came within admin.timeout.ms"))?;
+            timeout(limit, reader.next(end)).await.map_err(|_| flow.failure(side, &doing, &"no record received within admin.timeout.ms"))?;
         let Some(record) = next.map_err(|error| flow.failure(side, &doing, &error))? else { return Ok(()) };
         if let (Some(key), Some(value)) = (&record.key, &record.value) {
             visit(key, value, &record);

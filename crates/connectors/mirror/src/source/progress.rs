@@ -42,7 +42,7 @@ const LAG: Gauge<'_> = gauge!("lag", "The offsets of the source that are not cop
 const STALENESS: Gauge<'_> = gauge!("staleness_ms", "How far the target is behind the source, in milliseconds.");
 const LOST: Gauge<'_> = gauge!("lost_offsets", "The offsets that the source deleted before they were copied.");
 const LAST_COMMIT: Gauge<'_> = gauge!("last_commit_timestamp_seconds", "When the partition's position was last stored.");
-const UNCOPIED: Gauge<'_> = gauge!("uncopied_topics", "The selected topics of which no task copies all partitions.");
+const UNCOPIED: Gauge<'_> = gauge!("uncopied_topics", "The selected topics that are not fully mirrored.");
 
 pub(super) struct PartitionMetrics {
     remote_topic: String,
@@ -212,7 +212,7 @@ impl Gauges for Progress {
 
     fn stall(&self) -> Option<&'static str> {
         let has_stalled = self.lanes().iter().any(|lane| lane.moved_at.elapsed() >= STALL);
-        has_stalled.then_some("for two minutes it has not copied a partition that is behind, or has not reached its source")
+        has_stalled.then_some("for two minutes a lagging partition has made no progress, or the source was unreachable")
     }
 }
 
@@ -253,7 +253,7 @@ impl Gauges for Coverage {
 
     /// Each refresh opens new connections, so it can fail while the tasks keep working.
     fn stall(&self) -> Option<&'static str> {
-        self.has_stalled(Instant::now()).then_some("for two minutes it has failed to look for new topics; the log has the cause")
+        self.has_stalled(Instant::now()).then_some("topic refresh has been failing for two minutes; the log has the cause")
     }
 }
 

@@ -119,7 +119,7 @@ impl Task {
             positions_due,
         };
         let from_start = task.seek_to_stored(offsets).await;
-        let from_start = from_start.map_err(|error| task.flow.failure(Side::Source, "find where to begin", &error))?;
+        let from_start = from_start.map_err(|error| task.flow.failure(Side::Source, "find the start offsets", &error))?;
         if !from_start.is_empty() {
             let _ = timeout(LOOKUP_TIMEOUT, warn_of_earlier_copies(&task.flow, &task.context, &from_start, offsets)).await;
         }

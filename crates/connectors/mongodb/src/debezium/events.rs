@@ -256,7 +256,7 @@ impl Envelopes {
 
 fn id_of(document: Option<&Document>) -> Result<String> {
     let id = document.and_then(|document| document.get("_id"));
-    let id = id.ok_or_else(|| ConnectError::config("an event names no document; let cursor.pipeline keep the field documentKey"))?;
+    let id = id.ok_or_else(|| ConnectError::config("an event has no document key; let cursor.pipeline keep the field documentKey"))?;
     Ok(Formatter::DEBEZIUM_KEY.value_text(id))
 }
 

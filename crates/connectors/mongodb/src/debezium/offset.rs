@@ -67,7 +67,7 @@ pub(super) fn stored(prefix: &str, offsets: &Offsets) -> Result<Option<Position>
     match older[..] {
         [] => Ok(None),
         [(_, offset)] => Position::of(offset).map(Some),
-        _ => Err(ConnectError::config("the stored offsets are those of single shards; stop the connector, and reset its offsets")),
+        _ => Err(ConnectError::config("the stored offsets are per shard, which is unsupported; stop the connector, and reset its offsets")),
     }
 }
 

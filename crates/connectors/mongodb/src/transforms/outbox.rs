@@ -31,7 +31,7 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new(PAYLOAD, Text, "The field for the record's value.").default("payload"),
     ConfigKey::new(TIMESTAMP, Text, "The field for the record's timestamp: a date, or milliseconds since the epoch."),
     ConfigKey::new("collection.fields.additional.placement", List, "Further fields, each as FIELD:header, envelope or partition[:ALIAS]."),
-    ConfigKey::new("collection.field.additional.missing", Text, "What happens if a document lacks one of those fields.")
+    ConfigKey::new("collection.field.additional.missing", Text, "How to handle a missing additional field.")
         .default("error")
         .one_of(&["error", "ignore"]),
     ConfigKey::new("collection.field.event.schema.version", Text, "The field for the version of the envelope's schema."),
@@ -82,7 +82,7 @@ impl MongoEventRouter {
                 Bson::Double(millis) if DOUBLE_MILLIS.contains(&millis) => DateTime::from_millis(millis as i64).into(),
                 Bson::DateTime(_) | Bson::Timestamp(_) => std::mem::take(time),
                 _ => {
-                    let advice = format!("store one of those in it, or remove {TIMESTAMP}");
+                    let advice = format!("store a date or epoch milliseconds, or remove {TIMESTAMP}");
                     return Err(ConnectError::data(format!("{table}.{name} is neither a date nor milliseconds since 1970: {advice}")));
                 }
             };

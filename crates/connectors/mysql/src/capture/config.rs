@@ -38,7 +38,7 @@ macro_rules! client_secrets {
 }
 
 const fn client_secret(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Password, "A secret of the history's client.")
+    ConfigKey::new(name, Password, "A secret for the schema history client.")
 }
 
 const CLIENT_SECRETS: &[ConfigKey] = client_secrets!("producer", "consumer");
@@ -49,7 +49,7 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("database.dbname", Text, "The database in which the connector's own queries look for tables."),
     ConfigKey::new("database.include.list", Text, "Regular expressions for the databases to capture.").check(Patterns::check),
     ConfigKey::new("database.exclude.list", Text, "Regular expressions for the databases to leave out.").check(Patterns::check),
-    ConfigKey::new("database.initial.statements", Text, "Statements that each connection runs. ; parts them, and ;; is a semicolon."),
+    ConfigKey::new("database.initial.statements", Text, "Statements to run on connect, separated by ; (;; is a literal semicolon)."),
     ConfigKey::new("database.ssl.mode", Text, "Whether TLS is used, and what it checks.").default("preferred").check(|word| {
         TlsMode::parse(word).map(drop).ok_or_else(|| "use disabled, preferred, required, verify_ca or verify_identity".to_owned())
     }),
@@ -62,14 +62,14 @@ const KEYS: &[ConfigKey] = &[
         .fixed("set database.ssl.mode=verify_identity to check the server"),
     ConfigKey::new("database.connectionTimeZone", Text, ANY_ZONE),
     ConfigKey::new("database.serverTimezone", Text, ANY_ZONE),
-    ConfigKey::new("connect.timeout.ms", Int, "The limit for connecting and logging in.").default("30000").at_least(1),
+    ConfigKey::new("connect.timeout.ms", Int, "The connection and login timeout.").default("30000").at_least(1),
     ConfigKey::new("connect.keep.alive", Boolean, "Connects again at once after a connection is lost.").default("true"),
-    ConfigKey::new("connect.keep.alive.interval.ms", Long, "How long the binlog may stay silent.").default("60000").at_least(1000),
+    ConfigKey::new("connect.keep.alive.interval.ms", Long, "The binlog inactivity timeout.").default("60000").at_least(1000),
     ConfigKey::new("binlog.net.write.timeout", Long, "The seconds that the server waits for a paused task. 0 is a year.")
         .default("0")
         .between(0, YEAR_SECONDS),
     ConfigKey::new("binlog.buffer.size", Int, "Has no effect: rows that may be rolled back are always buffered.").default("0").at_least(0),
-    ConfigKey::new("snapshot.mode", Text, "When the tables are read.").default("initial").one_of(SNAPSHOT_MODES),
+    ConfigKey::new("snapshot.mode", Text, "When to take a snapshot.").default("initial").one_of(SNAPSHOT_MODES),
     ConfigKey::new("snapshot.locking.mode", Text, "How long a snapshot stops writers.").default("minimal").one_of(LOCKING_MODES),
     ConfigKey::new("snapshot.lock.timeout.ms", Long, "How long a snapshot waits for a lock.").default("10000").at_least(0),
     ConfigKey::new("min.row.count.to.stream.results", Int, "Has no effect: all rows are streamed.").default("1000").at_least(0),
@@ -84,8 +84,8 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("inconsistent.schema.handling.mode", Text, "How to handle rows whose columns are unknown.")
         .default("fail")
         .one_of(FAILURE_MODES),
-    ConfigKey::new("gtid.source.includes", Text, "The servers whose transactions count.").fixed(ALL_SOURCES),
-    ConfigKey::new("gtid.source.excludes", Text, "The servers whose transactions do not count.").fixed(ALL_SOURCES),
+    ConfigKey::new("gtid.source.includes", Text, "The GTID sources to include.").fixed(ALL_SOURCES),
+    ConfigKey::new("gtid.source.excludes", Text, "The GTID sources to exclude.").fixed(ALL_SOURCES),
     ConfigKey::new("topic.naming.strategy", Class, "The class that names topics.")
         .default("io.debezium.schema.DefaultTopicNamingStrategy")
         .fixed("rename topics with a transform, such as RegexRouter"),
@@ -97,10 +97,10 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("schema.history.internal.kafka.bootstrap.servers", Text, "The history's cluster. The default is the worker's."),
     ConfigKey::new("schema.history.internal.kafka.recovery.poll.interval.ms", Int, NO_WAITS).default("100").at_least(0),
     ConfigKey::new("schema.history.internal.kafka.recovery.attempts", Int, NO_WAITS).default("100").at_least(0),
-    ConfigKey::new("schema.history.internal.kafka.query.timeout.ms", Int, "The limit for a request to that cluster.").at_least(1),
-    ConfigKey::new("schema.history.internal.kafka.create.timeout.ms", Int, "The limit for creating the topic.").at_least(1),
-    ConfigKey::new("schema.history.internal.store.only.captured.tables.ddl", Boolean, "Follows only the captured tables.").default("false"),
-    ConfigKey::new("schema.history.internal.store.only.captured.databases.ddl", Boolean, "Follows only the captured databases.")
+    ConfigKey::new("schema.history.internal.kafka.query.timeout.ms", Int, "The schema history request timeout.").at_least(1),
+    ConfigKey::new("schema.history.internal.kafka.create.timeout.ms", Int, "The timeout for creating the history topic.").at_least(1),
+    ConfigKey::new("schema.history.internal.store.only.captured.tables.ddl", Boolean, "Stores DDL only for captured tables.").default("false"),
+    ConfigKey::new("schema.history.internal.store.only.captured.databases.ddl", Boolean, "Stores DDL only for captured databases.")
         .default("false"),
     ConfigKey::new("schema.history.internal.skip.unparseable.ddl", Boolean, "Skips DDL statements whose table cannot be parsed.")
         .default("false"),

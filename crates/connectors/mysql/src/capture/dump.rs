@@ -159,7 +159,7 @@ pub(super) async fn probe(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, sta
         match dump.next(true).await? {
             Next::Step(Step { action: Action::File(_), seconds, .. }) => return Ok(Ok(seconds.into())),
             Next::Refused(reason) => return Ok(Err(reason)),
-            Next::End => return Err(ConnectError::retriable("the server has ended the binlog")),
+            Next::End => return Err(ConnectError::retriable("the server closed the binlog stream")),
             _ => {}
         }
     }
@@ -233,7 +233,7 @@ pub(super) async fn find_prepared(
         let mut dump = Dump::open(settings, facts, &start, ReadMode::ScanRows).await?;
         dump.watch(cascades.clone());
         loop {
-            match dump.scan().await?.ok_or_else(|| ConnectError::retriable("the server has ended the binlog"))? {
+            match dump.scan().await?.ok_or_else(|| ConnectError::retriable("the server closed the binlog stream"))? {
                 Step { action: Action::File(next), .. } if next != start.offset.file => break,
                 Step { action: Action::Open(_), pos, .. } if pos >= end => break,
                 _ => {}

@@ -135,5 +135,5 @@ impl SourceConnector for Capture {
 }
 
 fn parse_offset(map: &JsonMap) -> Result<Offset> {
-    Offset::parse(map).map_err(|reason| ConnectError::config(format!("the offset is not a place in a binlog: {reason}")))
+    Offset::parse(map).map_err(|reason| ConnectError::config(format!("the offset is not a binlog position: {reason}")))
 }

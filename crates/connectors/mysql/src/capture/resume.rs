@@ -31,11 +31,11 @@ pub(super) async fn locate(
             return Ok(Err(format!("it lacks some of the transactions {gtids}, so it is another server or has been reset")));
         }
     } else if let Some(other) = other {
-        return Ok(Err(format!("it is another server, {} and not {other}, and there are no GTIDs to find the place by", facts.origin)));
+        return Ok(Err(format!("it is another server, {} and not {other}, and there are no GTIDs to locate the position", facts.origin)));
     } else if is_purged {
         return Ok(Err("that file has been purged".to_owned()));
     } else if size.is_none_or(|size| size < offset.pos) {
-        return Ok(Err("its binlog does not reach so far, so it is another server or has been reset".to_owned()));
+        return Ok(Err("its binlog ends before the offset, so it is another server or has been reset".to_owned()));
     }
     if other.is_some() && offset.event > 0 {
         // The other server may have put the transaction's rows into other events.

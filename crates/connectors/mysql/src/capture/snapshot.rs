@@ -172,7 +172,7 @@ impl Snapshot {
             let is_there = self.server.try_query(&format!("SELECT 1 FROM {} LIMIT 1", quoted(&table)), &[1146, 1412]).await?.is_some();
             let present = self.server.definition(&table).await?.and_then(|sql| defined(&table, &sql, &self.facts).ok());
             if !is_there || present.is_none_or(|present| present.columns != definition.columns) {
-                return Err(in_table(ConnectError::retriable("the table has changed since the snapshot began, so that begins again")));
+                return Err(in_table(ConnectError::retriable("the table has changed since the snapshot began; restarting the snapshot")));
             }
             if !sql.text.contains(" ENGINE=InnoDB") && self.lock.is_none() {
                 let problem = "the table is not in InnoDB, so its changes during the snapshot may come twice";

@@ -113,7 +113,7 @@ impl Stream<'_> {
                     (is_close || self.transaction.is_begun) && (self.output.is_full() || flushed.elapsed() > LINGER)
                 }
                 Next::Idle => true,
-                Next::End => return Err(ConnectError::retriable("the server has ended the binlog's connection")),
+                Next::End => return Err(ConnectError::retriable("the server closed the binlog connection")),
                 Next::Refused(reason) => {
                     return Err(ConnectError::failed(format!("the server cannot send its binlog after {}: {reason}", self.offset)));
                 }
@@ -199,7 +199,7 @@ impl Stream<'_> {
                 if *name != self.offset.file {
                     (self.offset.pos, self.offset.event, self.offset.row) = (step.pos, 0, 0);
                 } else if self.offset.file_created.is_some_and(|created| created != self.file.1) {
-                    return Err(ConnectError::retriable("another server has answered the second connection"));
+                    return Err(ConnectError::retriable("the second connection reached a different server"));
                 }
                 self.enter_file();
             }
@@ -278,7 +278,7 @@ impl Stream<'_> {
     /// Fails, unless the mode in `key` allows to go on.
     fn tolerate(&self, key: &str, problem: &str, suggested_fix: &str) -> Result<()> {
         if self.settings.config.string(key) == "fail" {
-            return Err(ConnectError::failed(escape::line(&format!("{problem}. {suggested_fix}, or set {key}=warn to go on without it"))));
+            return Err(ConnectError::failed(escape::line(&format!("{problem}. {suggested_fix}, or set {key}=warn to skip it"))));
         }
         Ok(())
     }
@@ -317,7 +317,7 @@ impl Stream<'_> {
             }
             Err(reason) => {
                 let place = format!("{}:{}", self.file.0, step.pos);
-                return Err(ConnectError::failed(format!("the statement at {place} cannot be read, as {reason}: {SKIPS}=true goes on")));
+                return Err(ConnectError::failed(format!("the statement at {place} cannot be read, as {reason}: set {SKIPS}=true to skip it")));
             }
             Ok(Statement::Write(tables)) => self.write(tables, step)?,
             Ok(Statement::Truncate(id)) if self.settings.captures(id)? && self.is_new(step) => self.truncate(id, step).await?,

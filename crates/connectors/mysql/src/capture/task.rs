@@ -45,7 +45,7 @@ impl Task {
 impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         match tokio::time::timeout(POLL_WAIT, self.batches.recv()).await {
-            Ok(batch) => batch.unwrap_or_else(|| Err(ConnectError::failed("the reader of the binlog has ended"))),
+            Ok(batch) => batch.unwrap_or_else(|| Err(ConnectError::failed("the binlog reader exited unexpectedly"))),
             Err(_) => Ok(SourceBatch::default()),
         }
     }

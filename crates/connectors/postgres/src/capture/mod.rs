@@ -112,7 +112,7 @@ impl SourceConnector for PostgresConnector {
                 continue;
             }
             if *partition != own {
-                return Err(ConnectError::config(format!("the partition must be {}, after topic.prefix", serde_json::Value::Object(own))));
+                return Err(ConnectError::config(format!("the partition must be {}, matching topic.prefix", serde_json::Value::Object(own))));
             }
             Position::from_offset(offset)?;
         }

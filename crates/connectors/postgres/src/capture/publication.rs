@@ -30,7 +30,7 @@ pub(super) async fn prepare(session: &mut Session, settings: &Settings) -> Resul
         // Another connector may be making the same publication.
         let ignored = if statement.starts_with("CREATE") { "EXCEPTION WHEN duplicate_object OR unique_violation THEN NULL;" } else { "" };
         let block = format!("DO {}", literal(&format!("BEGIN {statement}; {ignored} END")));
-        let doing = format!("cannot make or change the publication {}, but an administrator can", settings.publication());
+        let doing = format!("cannot create or alter the publication {}, but an administrator can", settings.publication());
         session.query(&block).await.map_err(|error| error.context(doing))?;
     }
     Ok(())
@@ -105,7 +105,7 @@ async fn creation(session: &mut Session, settings: &Settings) -> Result<String> 
         Coverage::new(Publication { operations, has_generated, ..Publication::default() }, catalog::tables(session, settings).await?);
     let wanted: Vec<&PgTable> = future.tables.iter().filter(|table| table.is_captured && table.is_logged).collect();
     let (target, joining) = match config.string("publication.autocreate.mode") {
-        "disabled" => return Err(refusal(settings, &format!("the publication {name} does not exist: make it with CREATE PUBLICATION"))),
+        "disabled" => return Err(refusal(settings, &format!("the publication {name} does not exist: create it with CREATE PUBLICATION"))),
         "filtered" if wanted.is_empty() => {
             return Err(refusal(settings, "no table matches: check table.include.list, whose names have a schema"));
         }

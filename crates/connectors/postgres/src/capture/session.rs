@@ -183,7 +183,7 @@ impl Session {
     pub(super) async fn fill(&mut self) -> Result<usize> {
         self.input.reserve(READ_BYTES);
         match self.stream.read_buf(&mut self.input).await {
-            Ok(0) => Err(self.lost(&"the server has closed it")),
+            Ok(0) => Err(self.lost(&"closed by the server")),
             Ok(count) => Ok(count),
             Err(error) => Err(self.lost(&error)),
         }

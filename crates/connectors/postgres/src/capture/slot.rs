@@ -34,7 +34,7 @@ pub(super) async fn look_up(session: &mut Session, settings: &Settings) -> Resul
         return Err(ConnectError::config(format!("the replication slot {name} belongs to another database: choose another slot.name")));
     }
     if !row.flag(0) {
-        let advice = "To lose no change, make the publication and then a slot of pgoutput, and let the old connector pass that moment";
+        let advice = "To lose no change, create the publication and then a pgoutput slot, and let the old connector read past that point";
         return Err(ConnectError::config(format!("the replication slot {name} does not use pgoutput: choose another slot.name. {advice}")));
     }
     Ok(Some(Slot { confirmed: Lsn::parse(row.text(2))?, is_invalid: row.flag(4), user: Some(row.number(3)).filter(|pid| *pid != 0) }))
@@ -88,7 +88,7 @@ pub(super) async fn create(session: &mut Session, settings: &Settings, is_tempor
         (false, true) => format!("{} LOGICAL pgoutput (SNAPSHOT 'use', FAILOVER)", quoted(settings.slot())),
     };
     session.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await?;
-    tracing::info!("making a replication slot, which waits for the transactions that are open now");
+    tracing::info!("creating a replication slot, which waits for currently open transactions");
     let row = session.query_one(&format!("CREATE_REPLICATION_SLOT {command}")).await;
-    Lsn::parse(row.map_err(|error| error.context("cannot make a replication slot, which waits for all open transactions"))?.text(1))
+    Lsn::parse(row.map_err(|error| error.context("cannot create a replication slot, which waits for all open transactions"))?.text(1))
 }

@@ -344,7 +344,7 @@ impl Stream<'_> {
         };
         let looked = self.link.during(self.outlet, timeout(limit, check_catalog)).await?;
         let mut interval = settings.config.millis("status.update.interval.ms");
-        match looked.unwrap_or_else(|_| Err(ConnectError::retriable("the server has not answered in time"))) {
+        match looked.unwrap_or_else(|_| Err(ConnectError::retriable("the server has not answered the catalog query in time"))) {
             Ok(session) => (self.catalog, self.failed_checks) = (Some(session), 0),
             // The server or a firewall may have ended the session while it was idle.
             Err(_) if self.failed_checks == 0 => (interval, self.failed_checks) = (Duration::ZERO, 1),

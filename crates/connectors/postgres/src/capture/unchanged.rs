@@ -165,7 +165,7 @@ impl Lookup {
         };
         let problem = format!("cannot read a value that the log lacks from {}: {reason}", captured.table.id);
         if self.columns.iter().any(|&index| captured.reselects[index].is_strict) {
-            return Err(ConnectError::failed(escape::line(&format!("{problem}; reselect.error.handling.mode=warn goes on without it"))));
+            return Err(ConnectError::failed(escape::line(&format!("{problem}; set reselect.error.handling.mode=warn to continue without it"))));
         }
         if matches!(answer, LookupResult::Unreadable(_)) {
             events.warn_once(&problem);
@@ -330,7 +330,7 @@ impl Round {
         let Some(answer) = self.answers.get_mut(index) else { return };
         *answer = match answer {
             LookupResult::Gone if self.bytes > MAX_BYTES => return self.answers.truncate(index),
-            LookupResult::Gone if !has_same_types => LookupResult::Unreadable("the column has another type by now".to_owned()),
+            LookupResult::Gone if !has_same_types => LookupResult::Unreadable("the column's type has changed".to_owned()),
             LookupResult::Gone => {
                 self.bytes += values.iter().flatten().map(|value| value.len()).sum::<usize>();
                 LookupResult::Row(values.iter().map(|value| value.map(<[u8]>::to_vec)).collect(), writer)
@@ -367,7 +367,7 @@ pub(super) async fn wait_until_visible(session: &mut Session, xid: u32) -> Resul
     while !session.query(&query).await?.is_empty() {
         if began.elapsed() >= VISIBILITY_TIMEOUT {
             return Err(ConnectError::retriable(format!(
-                "queries do not see the transaction {xid} yet: check that the standbys of synchronous_standby_names are there"
+                "queries do not see the transaction {xid} yet: check that the standbys of synchronous_standby_names are connected"
             )));
         }
         sleep(began.elapsed().min(Duration::from_millis(100))).await;

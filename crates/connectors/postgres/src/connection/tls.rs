@@ -62,9 +62,9 @@ impl TlsOptions {
         match socket.read_u8().await.map_err(ConnectError::retriable)? {
             b'S' => {}
             b'N' if self.mode == SslMode::Prefer => return Ok(Box::new(socket)),
-            b'N' => return Err(ConnectError::config("the server has no TLS, which sslmode demands: set ssl=on there")),
+            b'N' => return Err(ConnectError::config("the server has no TLS, which sslmode requires: set ssl=on there")),
             b'E' => return Err(ConnectError::retriable("the server cannot take another connection now")),
-            _ => return Err(ConnectError::config("what answers there is not PostgreSQL: check the host and the port")),
+            _ => return Err(ConnectError::config("the server is not PostgreSQL: check the host and the port")),
         }
         let options = self.clone();
         let tls = tokio::task::spawn_blocking(move || options.read()).await.map_err(ConnectError::failed)??;

@@ -27,7 +27,7 @@ pub(crate) async fn execute(call: &Call) -> Result<Plan<'_>> {
     let topic_of = |name: &str| items_in(&known["sources"]).iter().find(|source| source["name"] == name)?["topic"].as_str();
     for (at, Step { does, .. }) in statements.iter().enumerate() {
         match does {
-            Effect::Select | Effect::Describe => return Err(Cause::Invalid.because("a statement that shows rows must run alone")),
+            Effect::Select | Effect::Describe => return Err(Cause::Invalid.because("a statement that returns rows must run alone")),
             Effect::Drop(name) | Effect::Connector(Some(name)) => dropped.push(name.clone()),
             Effect::DropWithTopic(name) => {
                 // The catalog lacks this source so far, or has an older one of the same name.

@@ -47,7 +47,7 @@ async fn answer(call: &Call, query: &Step, declarations: &[Step], events: &Event
         Ok(known) => known,
         Err(problem) => {
             if has_server {
-                answer.warn(&format!("{} So each name means a topic, and none a stream or table of that server.", problem.message));
+                answer.warn(&format!("{} Names therefore refer to topics, not to that server's streams or tables.", problem.message));
             }
             let mut reader = Reader::connect(call).await?;
             reader.declare(declarations).await?;

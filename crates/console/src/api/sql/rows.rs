@@ -104,7 +104,7 @@ impl ResultBuffer {
         self.remark_count += 1;
         match self.remark_count {
             ..MAX_REMARKS => Some(cell(text)),
-            MAX_REMARKS => Some("further warnings are left out".into()),
+            MAX_REMARKS => Some("further warnings are suppressed".into()),
             _ => None,
         }
     }

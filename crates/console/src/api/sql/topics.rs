@@ -107,7 +107,7 @@ impl<'a> Reader<'a> {
         };
         let mut answer = answer.into_inner();
         if self.has_hidden.load(Ordering::Relaxed) {
-            answer.warn("some records are those of Connect or SQL, so the query has seen [hidden] in the place of their secrets");
+            answer.warn("some records belong to Connect or SQL, so the query saw [hidden] instead of their secrets");
         }
         drop(self);
         answer.send(events, outcome.is_ok()).await?;
@@ -125,7 +125,7 @@ impl<'a> Reader<'a> {
                 biased;
                 turn = &mut turn => {
                     answer.progress = None;
-                    return turn.map_err(|_| Cause::Failed.because("the console takes no more queries"));
+                    return turn.map_err(|_| Cause::Failed.because("the console is no longer accepting queries"));
                 }
                 _ = ticks.tick() => {
                     answer.progress = Some("waiting for other queries to end".to_owned());

@@ -34,7 +34,7 @@ pub const DIALECT: Dialect = Dialect {
 /// Returns the text of a document in UTF-8 or UTF-16, without its byte order mark.
 pub fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>> {
     let (bytes, unit): (_, fn([u8; 2]) -> u16) = match bytes {
-        [0, 0, ..] => return Err(ConnectError::data("the bytes begin with zeros, as a Schema Registry's records do. Use their converter")),
+        [0, 0, ..] => return Err(ConnectError::data("the data starts with zero bytes, like the Schema Registry wire format. Use a Schema Registry converter")),
         [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
         [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
         [0, _, ..] => (bytes, u16::from_be_bytes),
@@ -135,7 +135,7 @@ fn float_text<'a>(node: &'a Json<'_>) -> &'a str {
 
 fn binary(text: &str) -> Result<Vec<u8>> {
     let without_space = || text.bytes().filter(|byte| *byte > b' ').collect::<Vec<_>>();
-    STANDARD.decode(text).or_else(|_| STANDARD.decode(without_space())).map_err(|_| ConnectError::data("it is not Base64"))
+    STANDARD.decode(text).or_else(|_| STANDARD.decode(without_space())).map_err(|_| ConnectError::data("the value is not Base64"))
 }
 
 pub(crate) fn size_of_value(value: &Value) -> usize {

@@ -29,7 +29,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
         let data = match own.read(Bytes::copy_from_slice(record), &|_| ()) {
             Ok(data) => data,
             Err(error) => {
-                assert_eq!(error.kind(), ErrorKind::Data, "a bad record must be one that a worker can skip: {error}");
+                assert_eq!(error.kind(), ErrorKind::Data, "an invalid record must cause a skippable error: {error}");
                 continue;
             }
         };

@@ -51,7 +51,7 @@ impl Budget {
     pub(super) fn spend(&mut self, count: usize) -> Result<()> {
         let rest = self.0.checked_sub(count);
         self.0 = rest.unwrap_or(0);
-        rest.map(drop).ok_or_else(|| ConnectError::data("it expands to too many types or values"))
+        rest.map(drop).ok_or_else(|| ConnectError::data("the input expands to too many types or values"))
     }
 
     /// Clones a default and charges it to the budget, because one record may need many copies.
@@ -61,7 +61,7 @@ impl Budget {
 }
 
 pub(super) fn deeper(depth: usize) -> Result<usize> {
-    if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(ConnectError::data(format!("it nests deeper than {MAX_DEPTH} levels"))) }
+    if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(ConnectError::data(format!("the input nests deeper than {MAX_DEPTH} levels"))) }
 }
 
 pub(super) fn type_mismatch(value: &Value, schema: &Schema) -> ConnectError {

@@ -376,7 +376,7 @@ impl<'a> Parser<'a> {
             self.at += 6;
             return Ok(character);
         }
-        self.dialect.lone_surrogate.ok_or_else(|| self.error("half of a surrogate pair ends"))
+        self.dialect.lone_surrogate.ok_or_else(|| self.error("unpaired UTF-16 surrogate"))
     }
 
     /// Returns the UTF-16 unit of the escape `\uXXXX`, if one comes next.

@@ -54,7 +54,7 @@ impl<'a> Input<'a> {
     pub fn boolean(&mut self) -> Result<bool, Fault> {
         match self.array()? {
             [byte @ (0 | 1)] => Ok(byte == 1),
-            [other] => Err(Fault::new(format!("a boolean is 0 or 1, not {other}"))),
+            [other] => Err(Fault::new(format!("a boolean must be 0 or 1, not {other}"))),
         }
     }
 

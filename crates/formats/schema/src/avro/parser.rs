@@ -104,7 +104,7 @@ impl Parser {
                 }
                 Ok(self.add(Node::bare(Kind::Union(ids))))
             }
-            _ => invalid(format!("a type is a name, an object or an array, not {}", described(json))),
+            _ => invalid(format!("a type must be a name, an object or an array, not {}", described(json))),
         }
     }
 
@@ -199,7 +199,7 @@ impl Parser {
         self.outlined.iter_mut().for_each(|defined| defined.push(name.0.clone()));
         self.check_name("name", name.simple())?;
         if Kind::primitive(&name.0).is_some() {
-            return invalid(format!("a type cannot be named {}, as a primitive type is", quoted(&name.0)));
+            return invalid(format!("a type cannot be named {}: the name is reserved for a primitive type", quoted(&name.0)));
         }
         let mut full_aliases = IndexSet::new();
         for alias in aliases(json)? {
@@ -255,7 +255,7 @@ impl Parser {
                 Some("ASCENDING") => None,
                 Some("DESCENDING") => Some("descending"),
                 Some("IGNORE") => Some("ignore"),
-                _ => return invalid(format!("the order is ascending, descending or ignore, not {}", described(order))),
+                _ => return invalid(format!("the order must be ascending, descending or ignore, not {}", described(order))),
             },
         };
         let default = match (json.get("default"), &self.types[id].kind) {
@@ -277,7 +277,7 @@ impl Parser {
     fn enumeration(&self, json: &Json<'_>) -> Result<Kind, SchemaError> {
         let mut symbols = IndexSet::new();
         for entry in required_array(json, "symbols")? {
-            let Some(symbol) = entry.as_str() else { return invalid(format!("a symbol is a string, not {}", described(entry))) };
+            let Some(symbol) = entry.as_str() else { return invalid(format!("an enum symbol must be a string, not {}", described(entry))) };
             self.check_name("symbol", symbol)?;
             if !symbols.insert(symbol.to_owned()) {
                 return invalid(format!("the enum has the symbol {} twice", quoted(symbol)));
@@ -355,7 +355,7 @@ fn fixed(json: &Json<'_>) -> Result<Kind, SchemaError> {
     // Java's maximum array length is `i32::MAX - 8`.
     match size.as_int().filter(|&size| size <= i32::MAX - 8).map(usize::try_from) {
         Some(Ok(size)) => Ok(Kind::Fixed(size)),
-        _ => invalid(format!("the size is a number of bytes, not {}", described(size))),
+        _ => invalid(format!("the size must be a number of bytes, not {}", described(size))),
     }
 }
 
@@ -374,7 +374,7 @@ fn aliases(json: &Json<'_>) -> Result<Vec<String>, SchemaError> {
     }
     let mut aliases = IndexSet::new();
     for entry in required_array(json, "aliases")? {
-        let Some(alias) = entry.as_str() else { return invalid(format!("an alias is a string, not {}", described(entry))) };
+        let Some(alias) = entry.as_str() else { return invalid(format!("an alias must be a string, not {}", described(entry))) };
         aliases.insert(alias.to_owned());
     }
     Ok(aliases.into_iter().collect())

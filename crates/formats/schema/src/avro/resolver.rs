@@ -251,7 +251,7 @@ impl RecordRewriter<'_> {
 
     /// Writes the default of a reader's field, and returns its range in the output.
     fn default(&mut self, field: &Field, depth: usize) -> Result<Range<usize>, Fault> {
-        let default = field.default.as_ref().ok_or_else(|| Fault::new("the record lacks it, and it has no default"))?;
+        let default = field.default.as_ref().ok_or_else(|| Fault::new("the field is missing from the record and has no default"))?;
         let start = self.out.len();
         let (result, cost) = write_default(&self.resolver.reader, field.id, default, depth, self.out);
         result.and_then(|()| self.input.spend(cost)).map(|()| start..self.out.len())
@@ -278,7 +278,7 @@ fn parts(theirs: &Record, ours: &Record) -> Result<Vec<ReaderField>, Fault> {
         let mut sources = matching::sources(name, field, theirs);
         let source = if has_name(next) { next } else { sources.next().unwrap_or(NO_SOURCE) };
         if !has_name(source) && sources.next().is_some() {
-            return Err(Fault::new("the writer has several fields with its aliases").in_field(name));
+            return Err(Fault::new("the field's aliases match several writer fields").in_field(name));
         }
         if source != NO_SOURCE {
             next = source + 1;

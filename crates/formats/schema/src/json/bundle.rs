@@ -230,7 +230,7 @@ impl<'a> Copier<'a> {
         self.states = (self.states + BASE_STATES).saturating_add(states(&tree.expr));
         if self.states > limits::JSON_PATTERN_STATES {
             return Err(SchemaError::TooLarge(refusal(&format!(
-                "and those before it need more than {} states",
+                "and the preceding patterns need more than {} states",
                 limits::JSON_PATTERN_STATES
             ))));
         }

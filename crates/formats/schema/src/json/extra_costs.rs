@@ -134,7 +134,7 @@ impl<'i> Keyword<'i, Metered> for EnumSet {
         if self.is_valid(value) {
             return Ok(());
         }
-        Err(ValidationError::custom(format!("the value is not one of the {} that the enum lists", self.0.len())))
+        Err(ValidationError::custom(format!("the value is not one of the {} enum values", self.0.len())))
     }
 
     fn is_valid(&self, value: Counted<&'i Value>) -> bool {

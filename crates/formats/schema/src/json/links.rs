@@ -40,7 +40,7 @@ impl Links {
             let (_, written, uri) = missing?;
             references.insert(Link { written: written.to_owned(), uri });
             if references.len() > limits::DEPENDENCIES {
-                return Err(SchemaError::TooLarge(format!("the schema refers to more than {} others", limits::DEPENDENCIES)));
+                return Err(SchemaError::TooLarge(format!("the schema refers to more than {} other schemas", limits::DEPENDENCIES)));
             }
         }
         let (id, ids) = (documents.base(&root).to_owned(), documents.ids().map(str::to_owned).collect());

@@ -393,7 +393,7 @@ fn large_enums_and_unique_items_take_steps_in_proportion() {
     let objects: Value = (0..20_000).map(|at| json!({"a": at, "b": [true]})).collect();
     let codec = modern_codec(json!({"items": {"enum": objects}, "uniqueItems": true})).unwrap();
     assert!(encode(&*codec, &objects.to_string()).is_ok() && encode(&*codec, r#"[{"b":[true],"a":7.0}]"#).is_ok());
-    assert_eq!(encode(&*codec, r#"[{"a":7}]"#).unwrap_err(), "#/0: the value is not one of the 20000 that the enum lists");
+    assert_eq!(encode(&*codec, r#"[{"a":7}]"#).unwrap_err(), "#/0: the value is not one of the 20000 enum values");
     let mut repeated = objects.as_array().unwrap()[..20].to_vec();
     repeated.push(json!({"b": [true], "a": 3.0}));
     assert!(encode(&*codec, &json!(repeated).to_string()).unwrap_err().contains("non-unique"));

@@ -35,8 +35,8 @@ pub fn top_level_names(schema: &dyn Schema) -> Vec<String> {
 /// Resolves the message at `path` (at index 0) and the types it uses, without extensions.
 pub fn types_at(schema: &dyn Schema, path: &[i32]) -> Result<Types, SchemaError> {
     let invalid = |reason: &str| SchemaError::Invalid(reason.to_owned());
-    let schema: &ProtobufSchema = schema.downcast().ok_or_else(|| invalid("it is not a Protobuf schema"))?;
+    let schema: &ProtobufSchema = schema.downcast().ok_or_else(|| invalid("the schema is not a Protobuf schema"))?;
     let names = schema.names();
     let root = name_at(schema, path).and_then(|name| names.below(Scope::ROOT, &name)).filter(|root| names.message(*root).is_some());
-    reachable_types(&names, root.ok_or_else(|| invalid("it has no such message"))?)
+    reachable_types(&names, root.ok_or_else(|| invalid("the schema has no such message"))?)
 }

@@ -181,7 +181,7 @@ impl<'a> Parser<'a> {
 
     fn field(&mut self, label: Option<Label>, word: &str) -> Parsed<Field> {
         if label.is_some() && word == "map" {
-            return Err(self.input.error("a map has no label"));
+            return Err(self.input.error("a map field must not have a label"));
         }
         let kind = self.field_type(word, 1)?;
         let name = self.input.word()?;
@@ -219,7 +219,7 @@ impl<'a> Parser<'a> {
         self.input.expect('<')?;
         let key = Type::Named(self.input.word()?.to_owned());
         if !key.is_map_key() {
-            return Err(self.input.error(&format!("the key of a map is an integer, a bool or a string, and not {key}")));
+            return Err(self.input.error(&format!("a map key must be an integer, a bool or a string, not {key}")));
         }
         self.input.expect(',')?;
         let word = self.input.word()?;
@@ -292,7 +292,7 @@ impl<'a> Parser<'a> {
             self.budget.spend(1)?;
             spans.push(match self.input.peek()? {
                 Some('"' | '\'') if takes_names && !self.has_edition() => Span::Name(self.input.string()?),
-                Some('"' | '\'') if takes_names => return Err(self.input.error("editions have reserved names without quotes")),
+                Some('"' | '\'') if takes_names => return Err(self.input.error("in editions, reserved names must be written without quotes")),
                 Some('a'..='z' | 'A'..='Z' | '_') if takes_names && self.has_edition() => Span::Name(self.input.word()?.to_owned()),
                 _ => self.range()?,
             });

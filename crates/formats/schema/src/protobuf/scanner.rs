@@ -100,7 +100,7 @@ impl<'a> Scanner<'a> {
             Some(digits) => i32::from_str_radix(digits, 16),
             None => word.parse(),
         };
-        number.map_err(|_| self.error(&format!("expected an integer of 32 bits but found {word}")))
+        number.map_err(|_| self.error(&format!("expected a 32-bit integer but found {word}")))
     }
 
     pub(super) fn at_string(&mut self) -> Result<bool, SchemaError> {

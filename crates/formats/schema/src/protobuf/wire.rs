@@ -18,7 +18,7 @@ pub enum Raw<'a> {
 /// Why bytes are not an encoded message.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub enum Malformed {
-    #[error("it ends within a field")]
+    #[error("the data ends within a field")]
     Truncated,
     #[error("a field has an invalid number or wire type")]
     Key,

@@ -52,7 +52,7 @@ pub fn resolve_avro(writer: &str, reader: &str, data: &[u8]) -> Result<Vec<u8>> 
 }
 
 pub(crate) fn types(schema: &dyn Schema) -> Result<Arc<Types>> {
-    types_of(schema).cloned().ok_or_else(|| invalid_schema("it is not an Avro schema"))
+    types_of(schema).cloned().ok_or_else(|| invalid_schema("the schema is not an Avro schema"))
 }
 
 /// Leaves out the dump of the schema that the library's own messages have.

@@ -83,7 +83,7 @@ impl FileReader {
         match fetched {
             // Retrying would stall a reader that can work without the registry.
             Err(error) if !error.is_not_found() && !matches!(error, SerdesError::Schema(_)) => {
-                notices.warn(&format!("records are read as if the schema file had written them: {error}"));
+                notices.warn(&format!("using the schema file as the writer schema: {error}"));
                 self.registry = None;
                 self.unchecked_notice.call_once(|| {});
             }
@@ -122,7 +122,7 @@ impl FileReader {
                 let decoded = self.as_own(framed, notices, out)?;
                 if self.reader.schema_type != SchemaType::Json {
                     self.unchecked_notice.call_once(|| match unknown {
-                        Some(Err(error)) => notices.warn(&format!("records are read as if the schema file had written them: {error}")),
+                        Some(Err(error)) => notices.warn(&format!("using the schema file as the writer schema: {error}")),
                         _ => notices.hint(&format!("records name schema {id}, which only a registry could compare with the schema file")),
                     });
                 }
@@ -145,8 +145,8 @@ impl FileReader {
             Writer::Unusable(error) => Err(error.clone()),
             Writer::Avro(resolver) => self.reader.read(id, &[], &resolved(resolver, framed.data())?, out),
             Writer::Protobuf(written, places) => written.read(framed, notices, |path, data| {
-                let name = written.names.get(path).ok_or_else(|| invalid_record("it has no message at the record's indexes"))?;
-                let lacking = || invalid_record(format_args!("the schema file has no message {name}; name the one to read it as"));
+                let name = written.names.get(path).ok_or_else(|| invalid_record("the schema has no message at the record's indexes"))?;
+                let lacking = || invalid_record(format_args!("the schema file has no message {name}; specify which message type to use"));
                 let place: &[i32] = if self.has_chosen_message { &[] } else { places.get(path).ok_or_else(lacking)? };
                 self.reader.read(id, place, data, out)
             }),

@@ -81,8 +81,8 @@ fn an_id_that_cannot_be_checked_is_mentioned_once() {
     let unknown = SerdesError::Registry { status: 404, error_code: 40403, message: "no schema 7".to_owned() };
     for (decoder, expected) in [
         (local(r#""int""#), "only a registry could compare"),
-        (checked(r#""int""#, Err(unknown)), "had written them: no schema 7"),
-        (checked(r#""int""#, Err(SerdesError::Unavailable("down".to_owned()))), "had written them: down"),
+        (checked(r#""int""#, Err(unknown)), "as the writer schema: no schema 7"),
+        (checked(r#""int""#, Err(SerdesError::Unavailable("down".to_owned()))), "as the writer schema: down"),
     ] {
         assert_eq!([shown(&decoder, &[2]), shown(&decoder, &[4])], ["1", "2"]);
         assert!(matches!(&warnings(&decoder)[..], [notice] if notice.contains(expected)), "{expected}");

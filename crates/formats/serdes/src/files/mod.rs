@@ -154,7 +154,7 @@ fn read_import(path: &Path) -> Result<Arc<str>> {
     let is_saved = |json: Value| format::is_wrapper(&json) && json["schemaType"].is_string();
     // Read as a JSON Schema, such a file would accept every record.
     if text.contains("\"schemaType\"") && format::first_value(&text).is_some_and(is_saved) {
-        return Err(refusal(path, "is a request or an answer of a registry, which cannot be imported; save only the text of its schema"));
+        return Err(refusal(path, "is a registry request or response, which cannot be imported; save only the text of its schema"));
     }
     Ok(text.into())
 }

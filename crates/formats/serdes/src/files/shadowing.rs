@@ -50,14 +50,14 @@ impl<'a> Check<'a> {
         all.extend(needs.into_iter().filter(|need| need.import.is_none()));
         match self.shadowed_file(&all)? {
             None => Ok(all),
-            Some(path) => Err(format!("a registry would take another file for {}; give that file a name of its own", path.display())),
+            Some(path) => Err(format!("a registry would resolve the wrong file for {}; give that file a unique name", path.display())),
         }
     }
 
     fn resolve(&mut self, base: &str, address: &str) -> Result<String, String> {
         *self.steps += 1;
         if *self.steps > MAX_STEPS {
-            return Err(format!("its files have more than {MAX_STEPS} links to follow"));
+            return Err(format!("the schema files have more than {MAX_STEPS} links to follow"));
         }
         links::resolve(base, address).map_err(|error| error.to_string())
     }
@@ -108,7 +108,7 @@ impl<'a> Check<'a> {
                 continue;
             }
             if seen.len() > limits::DEPENDENCIES {
-                return Err(format!("its files have more than {} names", limits::DEPENDENCIES));
+                return Err(format!("the schema files have more than {} reference names", limits::DEPENDENCIES));
             }
             for (link, target) in &documents[import].targets {
                 waiting.push((self.resolve(&name, &link.uri)?, *target));

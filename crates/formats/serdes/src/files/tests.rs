@@ -332,7 +332,7 @@ proptest! {
         let (tree, record) = linked(&edges, has_ids);
         match tree.load("top.json", &[]) {
             Ok(schema) => prop_assert!(takes(&schema, &record)),
-            Err(error) => prop_assert!(error.contains("a registry would take another file"), "{}", error),
+            Err(error) => prop_assert!(error.contains("a registry would resolve the wrong file"), "{}", error),
         }
     }
 }

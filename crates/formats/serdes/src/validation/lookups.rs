@@ -104,7 +104,7 @@ impl Lookups {
             }
         };
         match &outcome {
-            Ok(_) if self.outage.send_if_modified(|outage| outage.take().is_some()) => (self.warn)("the schema registry answers again"),
+            Ok(_) if self.outage.send_if_modified(|outage| outage.take().is_some()) => (self.warn)("the schema registry is available again"),
             Ok(_) => {}
             Err(error) => {
                 self.failed.fetch_add(1, Ordering::Relaxed);

@@ -287,7 +287,7 @@ impl<'a> Scan<'a> {
         if count > 0 {
             return BatchValidity::Invalid { count, errors };
         }
-        let cause = outage.unwrap_or_else(|| "too many ids wait for the schema registry".to_owned());
+        let cause = outage.unwrap_or_else(|| "too many schema id lookups are pending".to_owned());
         BatchValidity::Unavailable(format!("schema {first_unknown} cannot be looked up now: {cause}"))
     }
 }

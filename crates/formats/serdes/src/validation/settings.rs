@@ -33,7 +33,7 @@ impl Settings {
 
         let mut warnings: Vec<String> = registry.warnings.iter().map(|warning| with_broker_names(warning)).collect();
         let idle = properties.keys().filter(|name| name.starts_with(NEGATIVE_CACHE_PREFIX));
-        warnings.extend(idle.map(|name| format!("{name} has no effect: the registry is asked before each refusal, at a limited rate")));
+        warnings.extend(idle.map(|name| format!("{name} has no effect: the registry is queried before each rejection, at a limited rate")));
 
         let positive = |name: &str, default: u32| {
             let Some(text) = properties.get(name) else { return Ok(default) };

@@ -28,7 +28,7 @@ fn read(config: &BrokerConfig) -> Result<BTreeMap<String, ListedAuthorities>, Se
     let mut noted: BTreeMap<String, ListedAuthorities> = BTreeMap::new();
     for line in String::from_utf8_lossy(&bytes).lines().filter(|line| !line.is_empty()) {
         let [listener, kind @ ("trusted" | "other"), name] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
-            return Err(SettingError(format!("{} is damaged; check that ssl.crl.location has all lists, and delete it", path.display())));
+            return Err(SettingError(format!("{} is damaged; check that ssl.crl.location has all revocation lists, then delete the damaged file", path.display())));
         };
         noted.entry(listener.to_owned()).or_default().insert(name.to_owned(), kind == "trusted");
     }
@@ -40,8 +40,8 @@ pub(super) fn check(gate: &Gate, config: &BrokerConfig) -> Result<(), SettingErr
     let Some(tls) = gate.tls.as_ref().filter(|tls| listed_authorities(tls).is_some()) else { return Ok(()) };
     match read(config)?.get(&gate.listener).and_then(|before| lost_list(tls, before)) {
         Some(name) => Err(SettingError(format!(
-            "ssl.crl.location no longer has the list of {name}, so its revoked users would get in; add the list, or delete its lines \
-             from {}",
+            "ssl.crl.location no longer has the list of {name}, so revoked certificates would be accepted; add the CRL, or delete the \
+             issuer's lines from {}",
             path(config).display()
         ))),
         None => Ok(()),

@@ -78,7 +78,7 @@ impl Outgoing {
         for (current, target) in [&self.brokers, &self.controllers].into_iter().zip(targets(config)) {
             let predecessor = current.borrow().clone().ok();
             match load(config, target, predecessor.as_ref().filter(|_| keeps_certificates)) {
-                Err(error) if predecessor.is_some() => tracing::warn!("this node keeps its credentials for other nodes: {error}"),
+                Err(error) if predecessor.is_some() => tracing::warn!("failed to reload the inter-node credentials, keeping the old ones: {error}"),
                 loaded => drop(current.send_replace(loaded)),
             }
         }

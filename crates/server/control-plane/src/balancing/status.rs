@@ -212,20 +212,20 @@ impl StatusBoard {
         let mut unresolved: BTreeMap<(&str, &str), f64> = BTreeMap::new();
         sight.unresolved.iter().for_each(|it| *unresolved.entry((it.trouble.kind(), it.cause.kind())).or_default() += 1.0);
         let unresolved = unresolved.into_iter().map(|((kind, cause), count)| (Labels::new([("kind", kind), ("cause", cause)]), count));
-        out.gauge("ottla_balancer_unmended", "Troubles that the balancer leaves as they are.", unresolved);
+        out.gauge("ottla_balancer_unmended", "Problems that the balancer does not resolve.", unresolved);
         let each = |value: &dyn Fn(&StartedMove) -> f64| -> Vec<(Labels, f64)> {
             let labels = |Move { name, reason, .. }: &Move| {
                 Labels::new([("topic", &*name.topic), ("partition", name.partition.to_string().as_str()), ("reason", reason.kind())])
             };
             sight.moving.iter().map(|it| (labels(&it.one), value(it))).collect()
         };
-        out.gauge("ottla_balancer_move_bytes", "Bytes that a move under way has to copy in all.", each(&|it| it.one.bytes() as f64));
-        out.gauge("ottla_balancer_move_copied_bytes", "Bytes that a move under way has copied.", each(&|it| it.copied as f64));
+        out.gauge("ottla_balancer_move_bytes", "Total bytes that a running replica move must copy.", each(&|it| it.one.bytes() as f64));
+        out.gauge("ottla_balancer_move_copied_bytes", "Bytes that a running replica move has copied.", each(&|it| it.copied as f64));
         let seconds = each(&|it| now_ms.saturating_sub(it.since_ms) as f64 / 1000.0);
-        out.gauge("ottla_balancer_move_seconds", "The time since a move under way has begun.", seconds);
+        out.gauge("ottla_balancer_move_seconds", "The elapsed time of a running replica move.", seconds);
         let totals =
             shown.totals.iter().map(|((reason, state), count)| (Labels::new([("reason", *reason), ("state", *state)]), *count as f64));
         out.counter("ottla_balancer_moves", "Moves that are done or were abandoned.", totals);
-        out.count("ottla_balancer_copied_bytes", "Bytes that those moves have copied.", shown.copied_bytes as f64);
+        out.count("ottla_balancer_copied_bytes", "Bytes copied by completed or abandoned replica moves.", shown.copied_bytes as f64);
     }
 }

@@ -40,7 +40,7 @@ impl BackupConfig {
         let interval_ms = text(INTERVAL_MS).map_or(Some(60_000), |text| text.parse::<u32>().ok().filter(|&ms| ms > 0));
         let interval_ms = interval_ms.ok_or_else(|| invalid(INTERVAL_MS, "expected a whole number above 0"))?;
         let shutdown_timeout_ms = text(SHUTDOWN_TIMEOUT_MS).map_or(Ok(8000), str::parse::<u32>);
-        let shutdown_timeout_ms = shutdown_timeout_ms.map_err(|_| invalid(SHUTDOWN_TIMEOUT_MS, "expected a whole number from 0 on"))?;
+        let shutdown_timeout_ms = shutdown_timeout_ms.map_err(|_| invalid(SHUTDOWN_TIMEOUT_MS, "expected a non-negative integer"))?;
         let secret_topics = Pattern::whole(text(SECRET_TOPICS).unwrap_or(CONNECT_CONFIGS));
         let secret_topics = secret_topics.map_err(|error| invalid(SECRET_TOPICS, &error.to_string()))?;
         Ok(Some(BackupConfig {

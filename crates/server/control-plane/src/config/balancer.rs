@@ -114,7 +114,7 @@ pub(crate) fn misspelt(image: &MetadataImage) -> impl Iterator<Item = String> {
 /// Checks the dynamic configs of one broker, or of all.
 pub(super) fn check_dynamic(configs: &Properties, per_broker: bool) -> Result<(), ConfigError> {
     match NAMES.iter().find(|name| per_broker && configs.contains_key(**name)) {
-        Some(name) => Err(ConfigError::Config(format!("{name} holds for the whole cluster; set it with --entity-default"))),
+        Some(name) => Err(ConfigError::Config(format!("{name} is a cluster-wide config; set it with --entity-default"))),
         None => BalancerConfig::of(configs).map(drop),
     }
 }

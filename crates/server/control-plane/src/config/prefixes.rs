@@ -68,7 +68,7 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
     for (name, value) in config.originals().iter().filter(|(name, _)| !is_generated || *name != GENERATED_SPARE) {
         let Some(UnusedSetting { problem, may_be_meant }) = misspelt(config, name).or_else(|| misdirected(config, name)) else { continue };
         if may_be_meant && !["", "none"].contains(&value.trim()) && !is_left_over(config, name) {
-            return Err(ConfigError::Config(format!("{name} would keep nobody out: {problem}; correct the name, or remove the setting")));
+            return Err(ConfigError::Config(format!("{name} would not restrict access: {problem}; correct the name, or remove the setting")));
         }
         warnings.push(format!("{name} has no effect: {problem}"));
     }
@@ -104,7 +104,7 @@ fn misspelt(config: &BrokerConfig, name: &str) -> Option<UnusedSetting> {
     let near = config::suggestion(base, config::broker()).filter(|near| SILENT_RESTRICTIONS.contains(near) && is_needed(config, near))?;
     let meant = format!("{}{near}", &name[..name.len() - base.len()]);
     let is_set = config.originals().contains_key(&meant);
-    (!is_set).then(|| UnusedSetting { problem: format!("it is unknown, and probably means {meant}"), may_be_meant: true })
+    (!is_set).then(|| UnusedSetting { problem: format!("the config is unknown, and probably means {meant}"), may_be_meant: true })
 }
 
 /// Recognises a name whose prefix leads to no listener that reads the config.

@@ -37,9 +37,8 @@ const FENCED_INTERVAL: Duration = Duration::from_millis(100);
 const SHORTEST_RESPONSE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Why the controller answers a registration with BROKER_ID_NOT_REGISTERED.
-pub const NOT_RESTORED: &str = "its cluster comes from a restore, and its directories do not, so it joins only when restored brokers \
-                                       lead all its partitions; start those, or empty its directories and run 'ottla restore' with the \
-                                       cluster's id";
+pub const NOT_RESTORED: &str = "the cluster was restored from a backup but this broker was not, so it joins only when restored brokers lead all its partitions; \
+ start those brokers, or empty its directories and run 'ottla restore' with the cluster's id";
 
 /// Returns the log directories that take no new replicas (`cordoned.log.dirs`).
 pub type CordonedDirectories = Box<dyn Fn() -> Vec<Uuid> + Send + Sync>;
@@ -134,7 +133,7 @@ impl Lifecycle {
         };
         let granted = timeout(limit, granted).await.unwrap_or(Err(ErrorCode::RequestTimedOut));
         if let Err(code) = granted {
-            info!("stopping although the controller has not agreed: {}", code.name());
+            info!("stopping without the controller's approval of the controlled shutdown: {}", code.name());
         }
     }
 }
@@ -230,7 +229,7 @@ impl Task {
         let id = self.controller.node_id();
         match code {
             ErrorCode::DuplicateBrokerRegistration => {
-                info!("waiting until the controller no longer expects the last process of broker {id}, or another broker has this id");
+                info!("waiting for the previous session of broker {id} to expire, unless another broker has this id");
             }
             ErrorCode::RequestTimedOut => warn!("broker {id} is not registered yet, because no active controller can be reached"),
             ErrorCode::BrokerIdNotRegistered => warn!("broker {id} waits: {NOT_RESTORED}"),

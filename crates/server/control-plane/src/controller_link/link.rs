@@ -241,7 +241,7 @@ impl ControllerLink {
         tokio::select! {
             biased;
             () = sleep_until(deadline) => SendError::Refused(ErrorCode::RequestTimedOut),
-            () = replaced => SendError::Lost("another node leads now".to_owned()),
+            () = replaced => SendError::Lost("the quorum leader changed".to_owned()),
         }
     }
 

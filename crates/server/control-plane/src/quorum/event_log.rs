@@ -19,7 +19,7 @@ impl QuorumEventLog {
     pub(super) fn hear(&mut self, event: &Event) {
         let (leader, ending) = match *event {
             Event::LeaderResigned { leader_id, epoch, .. } => ((leader_id, epoch), "resigned"),
-            Event::LeaderEnded { leader_id, epoch } => ((leader_id, epoch), "has ended or given up leading"),
+            Event::LeaderEnded { leader_id, epoch } => ((leader_id, epoch), "stopped or resigned"),
             _ => return,
         };
         if self.leader == Some(leader) {
@@ -31,7 +31,7 @@ impl QuorumEventLog {
     pub(super) fn cause_of_election(&self, local_id: i32) -> String {
         match self.leader {
             None => "this node has found no leader since its start".to_owned(),
-            Some((id, _)) if id == local_id => "this node had given up leading, and has found no other leader".to_owned(),
+            Some((id, _)) if id == local_id => "this node resigned as leader and has found no other leader".to_owned(),
             Some((id, _)) => format!("node {id} {}", self.ending.unwrap_or("did not answer in time")),
         }
     }

@@ -245,7 +245,7 @@ pub enum QuorumError {
     OtherDirectory { node_id: i32, directory_id: Uuid },
     #[error(transparent)]
     Refused(#[from] refusal::Refusal),
-    #[error("the metadata log begins at offset {start_offset}, but no snapshot reaches that far")]
+    #[error("the metadata log begins at offset {start_offset}, but no snapshot covers the earlier records")]
     NoSnapshot { start_offset: i64 },
     #[error("the broker's registration was refused: {code}")]
     RegistrationRefused { code: ErrorCode },
@@ -335,7 +335,7 @@ impl Quorum {
         log.note_high_watermark(start_offset);
         if log.end_offset() != read.end_offset {
             return Err(RaftLogError::Failed(format!(
-                "metadata log: read up to {}, recovered up to {}",
+                "metadata log end offset mismatch: read up to {}, recovered up to {}",
                 read.end_offset,
                 log.end_offset()
             ))

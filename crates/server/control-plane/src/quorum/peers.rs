@@ -265,7 +265,7 @@ impl PeerChannel {
             Err(NodeError::Request(error)) => cause = Some(error.to_string()),
             Ok(response) => response.each_error_code(&mut |code| match ErrorCode::from_code(code) {
                 ErrorCode::InconsistentClusterId => cause = Some("it has another cluster.id".to_owned()),
-                ErrorCode::ClusterAuthorizationFailed => cause = Some("it denies this node CLUSTER_ACTION".to_owned()),
+                ErrorCode::ClusterAuthorizationFailed => cause = Some("the peer denies this node CLUSTER_ACTION".to_owned()),
                 ErrorCode::InvalidVoterKey => cause = Some("it has another node.id or directory than the voter at that address".to_owned()),
                 _ => {}
             }),

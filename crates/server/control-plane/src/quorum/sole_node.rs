@@ -42,7 +42,7 @@ impl OtherNodes {
 /// a moment, and raise its epoch towards that of the real one.
 pub(super) fn note_other_quorum(dir: &Path, leader_id: i32) -> OtherNodes {
     if let Err(error) = fs::write_atomically(&dir.join(OTHER_QUORUM), format!("Node {leader_id} leads another quorum.\n").as_bytes()) {
-        tracing::error!(%error, "cannot record that the cluster has another quorum");
+        tracing::error!(%error, "failed to write the marker file for a conflicting quorum");
     }
     other_quorum(dir)
 }

@@ -239,7 +239,7 @@ impl ClassicGroup {
 
     /// Changes the state. Requests cannot cause an invalid transition, so one would be a bug here.
     pub(super) fn transition_to(&mut self, now: Now, state: ClassicGroupState) {
-        debug_assert!(state.may_follow(self.state), "{} may not follow {}", state, self.state);
+        debug_assert!(state.may_follow(self.state), "invalid group state transition to {} from {}", state, self.state);
         self.previous_state = self.state;
         self.state = state;
         self.current_state_timestamp = Some(now.wall_ms);

@@ -149,7 +149,7 @@ impl ClassicGroup {
             // KIP-394: without this, a client that cannot return with its id would leave a new
             // member behind at every retry.
             None if client.api_version >= 4 => {
-                tracing::debug!(group = self.group_id, member = new_member_id, "member id handed out");
+                tracing::debug!(group = self.group_id, member = new_member_id, "assigned a member id");
                 self.pending_join_members.insert(new_member_id.clone());
                 step.schedule_heartbeat(&self.group_id, &new_member_id, request.session_timeout_ms);
                 step.answer_join(waiter, join_error(&new_member_id, ErrorCode::MemberIdRequired));

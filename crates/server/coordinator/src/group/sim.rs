@@ -315,7 +315,7 @@ fn the_leader_is_a_member(group: &ClassicGroup, seed: u64) {
     if let Some(leader) = group.leader_id() {
         assert!(group.has_member(leader), "seed {seed}: the leader {leader} is not a member");
     } else {
-        assert_eq!(group.members().count(), 0, "seed {seed}: members without a leader");
+        assert_eq!(group.members().count(), 0, "seed {seed}: the group has members but no leader");
     }
 }
 
@@ -355,7 +355,7 @@ fn parked_requests_match_group_state(group: &ClassicGroup, seed: u64) {
 
 fn a_rebalance_has_a_deadline(shard: &GroupShard, group: &ClassicGroup, seed: u64) {
     if group.is_in(ClassicGroupState::PreparingRebalance) {
-        assert!(shard.timers.is_set(&TimerKey::Join { group_id: "g".to_owned() }), "seed {seed}: a rebalance that never ends");
+        assert!(shard.timers.is_set(&TimerKey::Join { group_id: "g".to_owned() }), "seed {seed}: the rebalance has no timeout");
     }
 }
 

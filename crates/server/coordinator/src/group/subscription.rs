@@ -42,7 +42,7 @@ pub(super) fn encode_assignment(assignment: &ConsumerProtocolAssignment, version
         Ok(()) => writer.into_bytes(),
         // Unreachable in practice: existing topic names and partition numbers always encode.
         Err(error) => {
-            tracing::error!(%error, "an assignment cannot be encoded");
+            tracing::error!(%error, "failed to encode an assignment");
             Bytes::new()
         }
     }

@@ -321,7 +321,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             match S::encode(record) {
                 Ok(bytes) => encoded.push(bytes),
                 Err(error) => {
-                    tracing::error!(partition = self.partition, %error, "a coordinator record cannot be encoded");
+                    tracing::error!(partition = self.partition, %error, "failed to encode a coordinator record");
                     let pending = effects.after_commit.map(Pending::After).into_iter().chain(reply.map(Pending::Reply)).collect();
                     return self.settle(pending, Err(ErrorCode::UnknownServerError));
                 }

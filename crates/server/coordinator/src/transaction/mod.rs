@@ -247,13 +247,13 @@ impl Shard for TransactionShard {
                 effects
             }
             (AfterCommit::SendMarkers(ids), Err(error)) => {
-                tracing::warn!(%error, "could not confirm that the end of {} transactions is in the log", ids.len());
+                tracing::warn!(%error, "failed to confirm that the outcome of {} transactions was persisted", ids.len());
                 ids.into_iter().for_each(|id| self.resume_later(now, id));
                 Effects::default()
             }
             (AfterCommit::Complete(_), Ok(())) => Effects::default(),
             (AfterCommit::Complete(id), Err(error)) => {
-                tracing::warn!(transactional_id = id, %error, "could not write that a transaction is complete");
+                tracing::warn!(transactional_id = id, %error, "failed to write the transaction's completion record");
                 self.resume_later(now, id);
                 Effects::default()
             }

@@ -494,7 +494,7 @@ impl Sim {
             // From now on the id belongs to this incarnation, whether it learns of it or not.
             self.owners.insert(producer.transactional_id.clone(), incarnation);
             let before = self.given.insert(identity, incarnation);
-            assert!(before.is_none_or(|it| it == incarnation), "seed {}: {identity:?} was given twice", self.seed);
+            assert!(before.is_none_or(|it| it == incarnation), "seed {}: {identity:?} was allocated twice", self.seed);
         }
         if producer.incarnation != incarnation {
             return;
@@ -642,7 +642,7 @@ impl Sim {
     fn readers_get_only_what_is_committed(&self, outcomes: &BTreeMap<u64, bool>) {
         for (partition, reader) in &self.readers {
             let wrong = reader.read.iter().find(|transaction| outcomes.get(transaction) != Some(&true));
-            assert_eq!(wrong, None, "seed {}: a reader of {partition} got what was not committed", self.seed);
+            assert_eq!(wrong, None, "seed {}: a consumer of {partition} read uncommitted records", self.seed);
         }
     }
 
@@ -655,12 +655,12 @@ impl Sim {
         for (partition, reader) in &self.readers {
             let committed = self.logs[partition].outcomes().into_iter().filter(|(_, outcome)| *outcome == Some(true));
             let committed: Vec<u64> = committed.map(|(transaction, _)| transaction).collect();
-            assert_eq!(reader.read, committed, "seed {}: the reader of {partition}", self.seed);
+            assert_eq!(reader.read, committed, "seed {}: the consumer of {partition} read the wrong records", self.seed);
         }
         for (transaction, _) in self.told.iter().filter(|(_, commit)| **commit) {
             for partition in self.written.get(transaction).into_iter().flatten() {
                 let is_read = self.readers[partition].read.contains(transaction);
-                assert!(is_read, "seed {}: of transaction {transaction} {partition} is missing", self.seed);
+                assert!(is_read, "seed {}: transaction {transaction} is missing from {partition}", self.seed);
             }
         }
     }
@@ -702,7 +702,7 @@ impl Sim {
         }
         self.check();
         for (id, metadata) in self.h.shard.transactions() {
-            assert!(metadata.state.is_expiration_allowed(), "seed {}: {id} is left as {metadata:?}", self.seed);
+            assert!(metadata.state.is_expiration_allowed(), "seed {}: transaction {id} never completed: {metadata:?}", self.seed);
         }
         for (partition, log) in &self.logs {
             let open = log.outcomes().into_iter().find(|(_, outcome)| outcome.is_none());

@@ -135,7 +135,7 @@ pub fn warn_of_unmatchable_hosts(image: &MetadataImage, is_selected: impl Fn(&Ac
     if let Some(reason) = reasons.next() {
         match reasons.count() {
             0 => tracing::warn!("an ACL has no effect: {reason}"),
-            more => tracing::warn!("{} ACLs have no effect; for one, {reason}", more + 1),
+            more => tracing::warn!("{} ACLs have no effect; for example, {reason}", more + 1),
         }
     }
 }

@@ -90,7 +90,7 @@ pub(crate) async fn create_with(
 fn log_results(response: CreateTopicsResponse) {
     for result in response.topics {
         match ErrorCode::from_code(result.error_code) {
-            ErrorCode::None => info!("created topic {} because it was asked for", result.name),
+            ErrorCode::None => info!("auto-created topic {}", result.name),
             // Another request has created the topic in the meantime.
             ErrorCode::TopicAlreadyExists => {}
             code => {

@@ -51,7 +51,7 @@ impl CoordinatorLog {
         let batch = builder.finish().map_err(|error| error.error_code())?;
         let append = LeaderAppend { origin: AppendOrigin::Coordinator, transaction };
         let appended = partition.append_as_coordinator(&batch, append, since_epoch).map_err(|error| {
-            tracing::debug!(topic = self.topic, %error, "append of a coordinator refused");
+            tracing::debug!(topic = self.topic, %error, "failed to append to the coordinator's log");
             error.error_code()
         })?;
         Ok(appended.first_offset)
@@ -113,7 +113,7 @@ impl CoordinatorLog {
         }
         while offset < end_offset {
             let bytes = log.read_verified_up_to(offset, self.load_buffer_bytes, up_to).map_err(|error| {
-                tracing::error!(topic = self.topic, partition, offset, %error, "a coordinator's topic cannot be read");
+                tracing::error!(topic = self.topic, partition, offset, %error, "failed to read the coordinator's internal topic");
                 ErrorCode::KafkaStorageError
             })?;
             if bytes.is_empty() {

@@ -293,7 +293,7 @@ async fn report(runtime: &Weak<TransactionRuntime>, partition: i32, report: Mark
             // The shard requested the markers during its load, which has not finished.
             Err(ErrorCode::CoordinatorLoadInProgress) => tokio::time::sleep(LOADING_BACKOFF).await,
             Err(error) => {
-                tracing::debug!(transactional_id = report.transactional_id, %error, "marker results did not reach the coordinator or had no effect");
+                tracing::debug!(transactional_id = report.transactional_id, %error, "transaction marker results were not delivered to the coordinator, or were ignored");
                 return;
             }
             Ok(()) => return,

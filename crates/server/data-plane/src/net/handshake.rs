@@ -57,7 +57,7 @@ async fn encrypt(gate: &Gate, stream: TcpStream, peer: &mut Peer, deadline: Inst
                     format!("this port speaks TLS, but the client does not (is security.protocol={} set in the client?)", gate.protocol)
                 }
                 Some(error) => format!("the TLS handshake failed: {}", tls.explain(error)),
-                None => "the client left during the TLS handshake (does it trust the certificate?)".to_owned(),
+                None => "the client disconnected during the TLS handshake (does it trust the certificate?)".to_owned(),
             };
             sleep(gate.failure_delay).await;
             return Err(Failure::refused(reason));

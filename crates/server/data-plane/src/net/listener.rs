@@ -148,7 +148,7 @@ async fn accept_loop(role: Role, listener: TcpListener, name: Arc<str>, gate: Op
                         admissions.open.add(&name, &facts, task);
                     }
                     Err(Admission::Throttled { ms }) => {
-                        debug!("closing the connection from {address} in {ms} ms: too many new ones from this address");
+                        debug!("closing the connection from {address} in {ms} ms: per-IP connection rate exceeded");
                         connections.spawn(async move {
                             let _ = tokio::time::timeout(Duration::from_millis(u64::from(ms)), stopped(&mut stop)).await;
                             drop(stream);

@@ -202,7 +202,7 @@ impl<'a> Login<'a> {
         self.mechanism = mechanism;
         self.write(response(ErrorCode::None)?).await?;
         match self.renews {
-            Some(old) if old != wanted => Err(Failure::refused(format!("the client wants to renew a login by {old} with {wanted}"))),
+            Some(old) if old != wanted => Err(Failure::refused(format!("the client tried to change the SASL mechanism from {old} to {wanted} during re-authentication"))),
             _ => Ok(exchange),
         }
     }
@@ -218,7 +218,7 @@ impl<'a> Login<'a> {
         let [from, to] = [old, new].map(|principal| format!("{}.{}", principal.principal_type, principal.name));
         Step::Refused(Refusal {
             told: format!("Cannot change principals during re-authentication from {from}: {to}"),
-            reason: format!("{:?} wants to continue the session of {:?}", new.name, old.name),
+            reason: format!("{:?} tried to re-authenticate the session of {:?}", new.name, old.name),
         })
     }
 

@@ -195,7 +195,7 @@ fn read_failed(error: io::Error) -> io::Error {
 /// so the connection must be closed. The reader's next fetch is verified, which finds the damage.
 fn too_short() -> io::Error {
     ottla_log::internal::damage::distrust_fresh_bytes();
-    io::Error::new(io::ErrorKind::UnexpectedEof, "a log segment is shorter than what was read from it")
+    io::Error::new(io::ErrorKind::UnexpectedEof, "log segment file ended before the region being sent")
 }
 
 #[cfg(target_os = "linux")]

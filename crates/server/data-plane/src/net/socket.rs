@@ -44,7 +44,7 @@ thread_local! {
 pub(crate) enum ReadError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("nothing arrived for {0:?}")]
+    #[error("no data received for {0:?}")]
     Idle(Duration),
     #[error("the connection ended within a request ({arrived} of {expected} bytes)")]
     Torn { arrived: usize, expected: usize },

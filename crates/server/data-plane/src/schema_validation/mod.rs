@@ -58,7 +58,7 @@ impl SchemaValidation {
             }
         } else if topics.get(topic).is_none_or(|known| known.rules != rules) {
             if let Err(problem) = &rules {
-                error!("the topic {topic} takes no records until its configs are corrected: {problem}");
+                error!("topic {topic} rejects all records until its configs are corrected: {problem}");
             }
             let validated = ValidatedTopic::new(rules, topics.get(topic).map(Arc::as_ref));
             topics.insert(topic.to_owned(), Arc::new(validated));
@@ -120,7 +120,7 @@ impl SchemaValidation {
         out.value("ottla_schema_validation_unable_brokers", help, unable_brokers(image).count() as f64);
         if let Ok(validator) = registry::validator() {
             let (lookups, failures) = validator.lookups();
-            out.count("ottla_schema_validation_lookups", "Ids about which the registry was asked.", lookups as f64);
+            out.count("ottla_schema_validation_lookups", "Schema ids looked up in the registry.", lookups as f64);
             out.count("ottla_schema_validation_failed_lookups", "Lookups that the registry did not answer.", failures as f64);
         }
     }

@@ -152,7 +152,7 @@ impl SharePartition {
         let mut next_offset = start_offset;
         for batch in &read.state_batches {
             if batch.first_offset < next_offset || batch.last_offset < batch.first_offset || batch.last_offset == i64::MAX {
-                return Err(format!("a state batch {}-{} after offset {next_offset}", batch.first_offset, batch.last_offset));
+                return Err(format!("invalid state batch {}-{} after offset {next_offset}", batch.first_offset, batch.last_offset));
             }
             let state = RecordState::from_code(batch.delivery_state).filter(|&state| state != RecordState::Acquired);
             let state = state.ok_or_else(|| format!("delivery state {}", batch.delivery_state))?;

@@ -48,7 +48,7 @@ pub enum FormatError {
     Storage(#[from] StorageError),
     #[error("{path} is not formatted, but other log directories are; is a disk not mounted?", path = path.display())]
     PartlyFormatted { path: PathBuf },
-    #[error("{path} holds logs but no {META_PROPERTIES}; it is left alone", path = path.display())]
+    #[error("{path} holds logs but no {META_PROPERTIES}; refusing to format it", path = path.display())]
     HoldsLogs { path: PathBuf },
     #[error("cannot write {what}: {reason}")]
     Unwritable { what: &'static str, reason: String },

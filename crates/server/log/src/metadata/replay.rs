@@ -37,7 +37,7 @@ pub enum ReplayError {
     DuplicateAcl(Uuid),
     #[error("access control entry {0} does not exist")]
     UnknownAcl(Uuid),
-    #[error("{0} inside of another metadata transaction, or without one")]
+    #[error("unexpected {0}: metadata transaction is nested or was never begun")]
     Transaction(&'static str),
 }
 

@@ -447,7 +447,7 @@ impl Sim {
             let (kraft_version, voters) = replica.engine.as_ref().expect("it runs").voters().at(snapshot.end_offset - 1);
             let voters = (kraft_version, voters.expect("voters").clone());
             let first = self.snapshot_voters.entry(snapshot).or_insert_with(|| voters.clone());
-            assert_eq!(*first, voters, "replica {id} has other voters at {snapshot:?}");
+            assert_eq!(*first, voters, "replica {id} has a different voter set at {snapshot:?}");
             replica.snapshots.push(snapshot);
             if self.random.one_in(2) {
                 replica.snapshots = vec![snapshot];
@@ -647,9 +647,9 @@ impl Sim {
             assert!(next_offset.is_none_or(|next_offset| next_offset == entry.base_offset), "replica {id} has a gap at {next_offset:?}");
             next_offset = Some(entry.last_offset + 1);
             let first = *self.committed.entry(entry.base_offset).or_insert(entry);
-            assert_eq!(first, entry, "replica {id} has another batch than the one that was committed");
+            assert_eq!(first, entry, "replica {id} has a batch that differs from the committed one");
         }
-        assert!(next_offset.is_some_and(|next_offset| next_offset >= high_watermark), "replica {id} lacks what is committed");
+        assert!(next_offset.is_some_and(|next_offset| next_offset >= high_watermark), "replica {id} is missing committed records");
         // Only the leader knows the voters that have committed this.
         let voters = replica.engine.as_ref().filter(|engine| engine.is_leader()).and_then(|engine| engine.voters().latest()).cloned();
         let (Some(&last), Some(voters)) = (told.last(), voters) else { return };
@@ -661,7 +661,7 @@ impl Sim {
         let on_disk = voters.iter().filter(has_it).count();
         // The disk that was lost may have been one of the majority.
         let lost = usize::from(self.has_lost_a_disk);
-        assert!(on_disk + lost >= voters.majority(), "{last:?} is committed and on {on_disk} disks");
+        assert!(on_disk + lost >= voters.majority(), "{last:?} is committed but stored on only {on_disk} disks");
     }
 }
 
@@ -673,7 +673,7 @@ fn play(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) {
     let end_offset = sim.replicas.values().map(|replica| replica.log.end_offset()).max().unwrap_or(0);
     let deadline_ms = sim.now_ms + SETTLING_MS;
     sim.run_until(deadline_ms, |sim| sim.has_settled(end_offset));
-    assert!(sim.has_settled(end_offset), "no agreement {SETTLING_MS} ms after the last fault");
+    assert!(sim.has_settled(end_offset), "replicas did not converge within {SETTLING_MS} ms of the last fault");
     let engines = sim.replicas.values().filter_map(|replica| replica.engine.as_ref());
     let voters: Vec<_> = engines.map(|engine| (engine.voters().kraft_version(), engine.voters().latest())).collect();
     assert!(voters.iter().all(|known| *known == voters[0]), "the replicas know different voters: {voters:?}");

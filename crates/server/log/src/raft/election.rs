@@ -177,7 +177,7 @@ impl Engine {
         if leader_id == Some(self.options.local.id) {
             // Differs: Kafka stops the node if a peer wrongly names it as an epoch's leader.
             if epoch > self.epoch {
-                tracing::warn!(epoch, "another node names this one as the leader of an unknown epoch");
+                tracing::warn!(epoch, "a peer reports this node as the leader of an unknown epoch");
             }
             return;
         }

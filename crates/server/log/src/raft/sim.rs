@@ -48,7 +48,7 @@ impl Node<'_> {
         let snapshot = Snapshot::parse(&Bytes::from(content.clone())).expect("snapshots are whole");
         voters.load_snapshot(id.end_offset, snapshot.kraft_version, snapshot.voters);
         let mut next = snapshot.values.last().map_or(0, |value| number(value) + 1);
-        assert!(disk.log.start_offset() <= id.end_offset, "the log goes on where the snapshot ends");
+        assert!(disk.log.start_offset() <= id.end_offset, "the log must continue from the snapshot's end offset");
         let mut offset = id.end_offset;
         let mut last_epoch = id.epoch;
         let bytes = disk.log.read(offset, usize::MAX).expect("read");
@@ -60,7 +60,7 @@ impl Node<'_> {
             note_voters(&mut voters, &batch);
             if let BatchContent::Data(values) = batch.content {
                 for value in values {
-                    assert_eq!(number(&value), next, "no number is lost or doubled");
+                    assert_eq!(number(&value), next, "records must not be lost or duplicated");
                     next += 1;
                 }
             }
@@ -68,7 +68,7 @@ impl Node<'_> {
         let stored = disk.quorum_state.as_deref().map(|text| QuorumState::parse(text).expect("quorum-state is whole"));
         let log_end = LogEnd { last_epoch, end_offset: disk.log.end_offset() };
         if let Some(stored) = stored {
-            assert!(stored.epoch >= last_epoch, "the epoch is on disk before its first batch");
+            assert!(stored.epoch >= last_epoch, "the epoch must be persisted before its first batch");
         }
         let engine = Engine::new(RaftOptions::new(LOCAL), stored, log_end, voters, Random::new(random.next_u64()), 0);
         Node { disk, engine, next, committed: 0, random }
@@ -89,12 +89,12 @@ impl Node<'_> {
                     self.append(&batch)?;
                 }
                 Command::HighWatermark(offset) => {
-                    assert!(offset > self.committed, "the high watermark rises");
+                    assert!(offset > self.committed, "the high watermark must increase");
                     assert!(offset <= self.disk.log.end_offset());
                     self.committed = offset;
                 }
                 Command::BecameLeader { .. } => {}
-                other => panic!("a quorum of one does not {other:?}"),
+                other => panic!("unexpected command in a single-node quorum: {other:?}"),
             }
         }
         Ok(())
@@ -175,9 +175,9 @@ fn what_was_acknowledged_survives_every_crash_of_random_histories() {
         let (mut acknowledged, mut epoch) = (0, 0);
         for _ in 0..12 {
             let mut node = Node::boot(&mut disk, &mut random);
-            assert!(node.next >= acknowledged, "seed {seed}: {} numbers left of {acknowledged}", node.next);
+            assert!(node.next >= acknowledged, "seed {seed}: only {} of {acknowledged} acknowledged records survived", node.next);
             let _ = node.live(&mut acknowledged);
-            assert!(node.engine.epoch() >= epoch, "seed {seed}: the epoch fell");
+            assert!(node.engine.epoch() >= epoch, "seed {seed}: the epoch decreased");
             epoch = node.engine.epoch();
             disk.log.crash(&mut random);
         }

@@ -91,7 +91,7 @@ impl Default for CleanerConfig {
 pub(super) enum CleanError {
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("the log is truncated, moved or deleted, or the broker stops")]
+    #[error("compaction aborted: the log was truncated, moved or deleted, or the broker is stopping")]
     Aborted,
     #[error("{path} cannot be read at byte {position}: {error}", path = .path.display())]
     Unreadable { path: PathBuf, position: u64, error: BatchError },

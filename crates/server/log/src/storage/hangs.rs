@@ -151,8 +151,8 @@ impl WatchedDir {
         };
         let (before, dir) = (self.health.set_stall(stall), self.path.display());
         match (before == Stall::Long, stall == Stall::Long) {
-            (false, true) if self.health.is_online() => tracing::warn!(%dir, "the disk does not answer: its partitions wait or refuse"),
-            (true, false) => tracing::info!(%dir, "the disk answers again"),
+            (false, true) if self.health.is_online() => tracing::warn!(%dir, "the disk is unresponsive: requests for its partitions are delayed or rejected"),
+            (true, false) => tracing::info!(%dir, "the disk is responsive again"),
             _ => {}
         }
         before != Stall::Long && stall == Stall::Long

@@ -208,7 +208,7 @@ impl LogLoader<'_> {
             }
             last.set_end_offset(end);
             if end < synced_end && !self.recovered.borrow().values().any(|is_cut| *is_cut) {
-                let what = format_args!("(the log ends there): offsets {end} to {} were synced, and are gone", synced_end - 1);
+                let what = format_args!("(unexpected end of log): offsets {end} to {} were synced, and are gone", synced_end - 1);
                 damage::announce(last.path(), last.size_bytes(), what);
             }
             if end >= self.options.log_start_offset {
@@ -554,7 +554,7 @@ impl LogLoader<'_> {
             };
             let (offset, aside) = (cut.offset, keep()?);
             let what =
-                format_args!("(recovery cannot pass it): cutting the log at offset {offset}, and keeping the rest in {}", aside.display());
+                format_args!("(unrecoverable): truncating the log at offset {offset}, and keeping the rest in {}", aside.display());
             damage::announce(segment.path(), cut.position, what);
         }
         self.delete(later)
@@ -589,7 +589,7 @@ impl LogLoader<'_> {
             if let Some(previous) = before.values().next_back() {
                 let end = previous.read_next_offset()?;
                 if !self.may_follow(end, &segment) {
-                    tracing::warn!(path = %segment.path().display(), end, "the segment before ends elsewhere; the log is cut there");
+                    tracing::warn!(path = %segment.path().display(), end, "segment is not contiguous with the previous one; truncating the log");
                     self.delete(&unflushed[n..])?;
                     segments.split_off(base_offset);
                     break;
@@ -616,7 +616,7 @@ impl LogLoader<'_> {
             return segment.base_offset() == end;
         }
         if !self.options.was_compacted && !self.options.config.cleanup_policy.compact {
-            tracing::warn!(path = %segment.path().display(), end, "offsets are missing before this segment, as after a compaction");
+            tracing::warn!(path = %segment.path().display(), end, "found an offset gap before this segment, possibly from compaction");
         }
         true
     }

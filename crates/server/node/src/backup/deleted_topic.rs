@@ -69,12 +69,12 @@ fn discard(broker: &Broker, topic_id: Uuid) {
 }
 
 async fn build(broker: &Broker, request: &Prepare) -> anyhow::Result<()> {
-    let tiering = broker.tiering.as_ref().context("it has no tiered storage")?;
+    let tiering = broker.tiering.as_ref().context("the broker has no tiered storage")?;
     tiering.owns_bucket().await.map_err(|reason| anyhow!(reason))?;
     let store = Store::new(tiering.storage().clone());
     let backup = Backup::load(&store, &broker.cluster_id).await?;
     let topic =
-        backup.metadata.deleted.iter().find(|topic| topic.id == request.topic_id).context("its bucket has no such deleted topic")?;
+        backup.metadata.deleted.iter().find(|topic| topic.id == request.topic_id).context("the broker's bucket has no such deleted topic")?;
     let indexes: Vec<i32> = request.partitions.iter().map(|(index, _)| *index).collect();
     let count = topic::partition_count(&store, &backup, topic).await?;
     let are_valid = indexes.is_sorted_by(|a, b| a < b) && indexes.iter().all(|index| (0..count).contains(index));
@@ -94,6 +94,6 @@ async fn build(broker: &Broker, request: &Prepare) -> anyhow::Result<()> {
     })
     .await?;
     ensure!(logs_of(broker, topic.id).iter().filter(|log| log.is_online()).count() == partitions.len(), "a log directory has failed");
-    ensure!(broker.clock.now_ms() < topic.kept_until_ms, "the topic's grace time is over");
+    ensure!(broker.clock.now_ms() < topic.kept_until_ms, "the deleted topic's grace time has expired");
     Ok(())
 }

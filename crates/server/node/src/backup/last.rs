@@ -104,7 +104,7 @@ impl LastBackup {
         metadata?;
         positions.map_err(|error| error.to_string())?;
         if !is_whole {
-            return Err("some logs are offline, so it is not known where they end".to_owned());
+            return Err("cannot determine the end offsets, because some logs are offline".to_owned());
         }
         Ok(now_ms)
     }

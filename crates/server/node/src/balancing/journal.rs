@@ -51,7 +51,7 @@ impl Journal {
                 Event::Hindered(it) if is_blocking(&it) && rules.acts() => {
                     warn!("the balancer cannot repair everything: {}", with_advice(it.to_string(), it.cause));
                 }
-                Event::Hindered(it) if rules.acts() => info!("the balancer leaves a condition unchanged: {it}"),
+                Event::Hindered(it) if rules.acts() => info!("the balancer takes no action on: {it}"),
                 Event::Hindered(_) => {}
             }
         }

@@ -201,7 +201,7 @@ impl BalancerLoop {
         self.last_round_at = now;
         let (round, balancer, meter) = decided.await.map_err(|_| {
             self.start_over();
-            "its plan has failed; please report this with the controller's log"
+            "balancer planning failed; please report this with the controller's log"
         })?;
         (self.balancer, self.meter) = (balancer, meter);
         Ok(round)
@@ -214,7 +214,7 @@ impl BalancerLoop {
     }
 
     async fn step(&self, step: BalancerStep) -> Result<BalancerOutcome, String> {
-        self.node.controller.balance(step).await.map_err(|code| format!("the controller answers {}", code.name()))
+        self.node.controller.balance(step).await.map_err(|code| format!("the controller returned {}", code.name()))
     }
 
     /// Sets the throttles of all moves and removes stale ones. Returns notes for the operator, and
@@ -274,7 +274,7 @@ impl BalancerLoop {
                 let code =
                     reports.get(&id).and_then(|it| it.error_codes.get(at)).map_or(ErrorCode::None, |code| ErrorCode::from_code(*code));
                 if !matches!(code, ErrorCode::None | ErrorCode::ReplicaNotAvailable) {
-                    refusals.insert(name, format!("broker {id} answers {} for {path}", code.name()));
+                    refusals.insert(name, format!("broker {id} returned {} for {path}", code.name()));
                 }
             }
         }
@@ -297,7 +297,7 @@ impl BalancerLoop {
         let mut outcome = self.step(step).await?;
         for one in begin {
             if let Some(why) = outcome.refused.remove(&one.name) {
-                self.abandon(one, format!("the controller has refused it: {}", why.trim_end_matches('.')));
+                self.abandon(one, format!("the controller rejected the move: {}", why.trim_end_matches('.')));
             } else if outcome.outdated.contains(&one.name) {
                 self.balancer.withdraw(&one.name);
             }

@@ -86,7 +86,7 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, Report>, ne
         let (own, foreign) = (present.filter(|it| marks::mark(it) == CONTROLLER_MARK), present.filter(|it| marks::mark(it) != CONTROLLER_MARK));
         let is_in_file = name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
         if is_in_file || foreign.or(image.configs.value(&ConfigResource::broker_default(), name)).is_some() {
-            notes.push(format!("broker {id} has its own {name}, which counts instead of balancer.throttle.bytes.per.second"));
+            notes.push(format!("broker {id} has its own {name}, which overrides balancer.throttle.bytes.per.second"));
             changes.rates.extend(own.map(|_| ((id, name), None)));
         } else if own != Some(&wanted) {
             changes.rates.insert((id, name), Some(wanted.clone()));

@@ -23,7 +23,7 @@ async fn answer(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> 
         return Err(ErrorCode::NotController);
     }
     let reply = dispatch::handle_forwarded(node, &client, request.request_data).await.map_err(|error| {
-        tracing::warn!("a broker has forwarded a request that cannot be answered: {error}");
+        tracing::warn!("failed to handle a request forwarded by a broker: {error}");
         match error {
             DispatchError::Unencodable { .. } => ErrorCode::UnknownServerError,
             _ => ErrorCode::UnsupportedVersion,

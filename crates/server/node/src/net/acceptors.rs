@@ -122,7 +122,7 @@ impl Acceptors {
         let Some(registered) = image.cluster.broker(broker.node_id()) else { return };
         let advertised = endpoints::advertised(config, &self.ports).await.brokers;
         for name in self.ports.keys().filter(|name| advertised.iter().all(|endpoint| endpoint.name != ***name)) {
-            warn!("clients cannot use listener {name} until a start with it in advertised.listeners");
+            warn!("clients cannot use listener {name} until the node restarts with it in advertised.listeners");
         }
         let listeners = advertised.into_iter().filter(|endpoint| self.ports.contains_key(endpoint.name.as_str()));
         let registration = BrokerOptions {
@@ -136,7 +136,7 @@ impl Acceptors {
         let request = registration.registration_request(registered.id);
         let code = ErrorCode::from_code(broker.controller.register_broker(request).await.error_code);
         if code != ErrorCode::None {
-            error!("clients are not told of the new listeners before the next start: {code}");
+            error!("failed to advertise the new listeners; a restart is required: {code}");
         }
     }
 }

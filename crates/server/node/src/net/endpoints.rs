@@ -66,7 +66,7 @@ pub(crate) async fn open(
             }
             Err(error) => {
                 let is_dynamic = configs.current().differences(config).any(|name| error.0.contains(name));
-                let origin = if is_dynamic { " (kafka-configs has set this, and it counts before the properties)" } else { "" };
+                let origin = if is_dynamic { " (kafka-configs has set this, which overrides the properties file)" } else { "" };
                 return Err(StartError::Config(format!("listener {}: {error}{origin}", endpoint.listener)));
             }
         };

@@ -90,7 +90,7 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
         let _ = timeout(INTERVAL, spawn_blocking(move || replicas.take_failed_logs_offline())).await;
         let code = ErrorCode::from_code(broker.controller.report_offline_directories(failed).await.error_code);
         if code != ErrorCode::None {
-            warn!("the controller has not heard of the failed log directory, trying again: {}", code.name());
+            warn!("could not report the failed log directory to the controller, retrying: {}", code.name());
         }
     }
 }
@@ -129,7 +129,7 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
             let response = broker.controller.assign_directories(replicas).await;
             if response.error_code != ErrorCode::None.code() {
                 debug!(
-                    "the controller did not take the directories of {} replicas: {}",
+                    "the controller rejected the directory assignments of {} replicas: {}",
                     replicas.len(),
                     ErrorCode::from_code(response.error_code)
                 );

@@ -235,7 +235,7 @@ impl Partition {
                     return Ok(());
                 }
                 if can_lead {
-                    return refusal("this replica may have a hole, and keeps its later records while it can be elected");
+                    return refusal("cannot reset this replica's log while it may have a gap and is eligible for election");
                 }
             }
             log.continue_after(start, end)?;

@@ -120,7 +120,7 @@ fn is_stray(path: &Path) -> bool {
 
 async fn with_timeout<T, E: Display>(asked: impl Future<Output = Result<T, E>>) -> Result<T, KeepReason> {
     let answer = timeout(REQUEST_TIMEOUT, asked).await.map_err(|_| KeepReason::ForNow("the leader does not answer".to_owned()))?;
-    answer.map_err(|error| KeepReason::ForNow(format!("a request to the leader fails ({error})")))
+    answer.map_err(|error| KeepReason::ForNow(format!("a request to the leader failed ({error})")))
 }
 
 async fn read_stray<T: Send + 'static>(read: impl FnOnce() -> Result<T, InspectError> + Send + 'static) -> Result<T, KeepReason> {
@@ -129,7 +129,7 @@ async fn read_stray<T: Send + 'static>(read: impl FnOnce() -> Result<T, InspectE
 
 fn records_in(response: FetchResponse) -> Result<Bytes, KeepReason> {
     let (error, _, records) = fetched(response);
-    let reason = || format!("the leader answers a fetch with {}", error.name());
+    let reason = || format!("a fetch from the leader failed with {}", error.name());
     match error {
         ErrorCode::None => Ok(records),
         _ if error.is_retriable() || error == ErrorCode::OffsetOutOfRange => Err(KeepReason::ForNow(reason())),
@@ -271,7 +271,7 @@ impl Replicas {
             self.compare_rest(path, stray, rate).await?;
             (stray.progress, stray.restarts) = (Progress::default(), stray.restarts + 1);
             if stray.restarts > MAX_RESTARTS {
-                return Err(KeepReason::ForGood("its comparison with the leader is interrupted again and again".to_owned()));
+                return Err(KeepReason::ForGood("the comparison with the leader's log was interrupted too often".to_owned()));
             }
         }
         self.compare_rest(path, stray, rate).await

@@ -235,7 +235,7 @@ impl Replicas {
 }
 
 async fn complete_history(remote: &dyn RemoteTier, partition: &Partition) -> Result<(), String> {
-    partition.check_disk().map_err(|_| "its disk does not answer")?;
+    partition.check_disk().map_err(|_| "the replica's disk is not responding")?;
     let Ok(log) = partition.log() else { return Ok(()) };
     let mut tried = None;
     loop {
@@ -244,11 +244,11 @@ async fn complete_history(remote: &dyn RemoteTier, partition: &Partition) -> Res
             return Ok(());
         }
         let first = history.epochs.first().copied().filter(|first| tried.replace(*first) != Some(*first));
-        let (epoch, offset) = first.ok_or("the log has no epoch from which to go back")?;
+        let (epoch, offset) = first.ok_or("the log has no leader epoch to start recovery from")?;
         let (log, earlier) = (Arc::clone(&log), epochs_before(remote, partition, epoch, offset).await?);
         let completed = tokio::task::spawn_blocking(move || log.complete_epochs(&earlier)).await;
         completed.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())?;
-        info!("{}: took the leader epochs before offset {offset} from the remote store", partition.topic_partition());
+        info!("{}: recovered the leader epochs before offset {offset} from the remote store", partition.topic_partition());
         remote.wake(partition.topic_partition());
     }
 }

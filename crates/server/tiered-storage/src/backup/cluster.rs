@@ -92,7 +92,8 @@ impl Metadata {
         // Producer ids never go back, and a restore raises them far.
         if old.producer_ids.next_producer_id > image.producer_ids.next_producer_id {
             return Err(failed(
-                "this cluster has the id of the one in the bucket, but not its past; stop it, and restore it with a new id",
+                "this cluster has the same id as the backup in the bucket, but a different history; stop it, and restore it with a \
+                 new id",
             ));
         }
         deleted.retain(|topic| image.topics.topic_by_id(topic.id).is_none());
@@ -308,6 +309,6 @@ pub(super) async fn advice(store: &Store) -> Result<String> {
     let ids = cluster_ids(store).await?;
     Ok(match ids.is_empty() {
         true => "check the URL, and whether the brokers had remote.backup.enable=true".to_owned(),
-        false => format!("it has backups of {}, which --of-cluster ID restores as a whole", Vec::from_iter(ids).join(", ")),
+        false => format!("the bucket has backups of {}, which --of-cluster ID restores as a whole", Vec::from_iter(ids).join(", ")),
     })
 }

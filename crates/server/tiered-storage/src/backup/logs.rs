@@ -118,7 +118,7 @@ impl Index {
             }
         }
         match next_offset.filter(|offset| *offset != self.end_offset) {
-            Some(offset) => Err(store.damaged(&folder, format!("it ends at {offset} instead of {}", self.end_offset))),
+            Some(offset) => Err(store.damaged(&folder, format!("the backup ends at offset {offset}, expected {}", self.end_offset))),
             None => Ok(()),
         }
     }
@@ -280,15 +280,15 @@ pub async fn back_up(
     let folder = folder(topic_id, log.topic_partition().partition);
     let mut names = store.list(&folder).await?;
     if names.last().is_some_and(|last| *last >= format!("{folder}{:010}", i64::from(leader_epoch) + 1)) {
-        return Err(failed("a later leader has written to its backup"));
+        return Err(failed("a newer leader has written to this partition's backup"));
     }
     let indexes = indexes_among(&names);
     let (previous_name, previous) = store.newest::<Index>(&indexes).await?.sound.unwrap_or_default();
     // Internal topics are exempt, because new coordinator records supersede the old ones.
     if previous.is_last_copy(log) && !topic_name::is_internal(&log.topic_partition().topic) {
         return Err(failed(format!(
-            "its log has begun again, and only the backup has the earlier records; save them with 'ottla restore --from URL --data DIR \
-             --read-only', then remove {}",
+            "the partition's log was reset, and only the backup has the earlier records; save them with 'ottla restore --from URL \
+             --data DIR --read-only', then remove {}",
             store.url(&folder)
         )));
     }

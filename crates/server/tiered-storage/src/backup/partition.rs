@@ -244,7 +244,7 @@ impl RestoredPartition {
                 self.lacks(hole.start.max(self.log_start_offset)..hole.end, READERS_WAIT);
             }
         }
-        let unreadable = || failed(format!("the segments of {}-{} have changed meanwhile; try again", first.topic, first.partition));
+        let unreadable = || failed(format!("the segments of {}-{} changed during the restore; try again", first.topic, first.partition));
         let history = history.ok_or_else(unreadable)?;
         let last = history.segments.last().ok_or_else(unreadable)?;
         if starts.have_replaced(last) {

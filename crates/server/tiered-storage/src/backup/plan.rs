@@ -352,7 +352,7 @@ impl Plan {
         if owner != self.old_owner {
             let owner = owner.unwrap_or_else(|| "nobody".to_owned());
             return Err(failed(format!(
-                "the bucket has passed to {owner} since the restore as {id} began; begin again with another --cluster-id"
+                "cluster {owner} took ownership of the bucket after the restore as {id} began; retry with another --cluster-id"
             )));
         }
         // The owner always has a backup, even if it is lost again before it starts.

@@ -52,7 +52,7 @@ async fn fill(
             return Err(error);
         }
         if running == Some(LiveCluster::OldCluster) && partition.has_source_offsets {
-            return Err(failed(format!("{error}; the cluster may have replaced it just now, so run the restore again")));
+            return Err(failed(format!("{error}; the running cluster may have just replaced the backup, so run the restore again")));
         }
         restored = restored.renewed(store).await?.ok_or(error)?;
         replacements += 1;
@@ -111,7 +111,7 @@ fn append(log: &Log, batches: &[u8]) -> Result<()> {
 /// Commits the log as the bucket has it.
 fn commit(log: &Log, partition: &RestoredPartition) -> Result<()> {
     if log.log_end_offset() != partition.end_offset {
-        return Err(failed(format!("it ends at {} instead of {}", log.log_end_offset(), partition.end_offset)));
+        return Err(failed(format!("the restored log ends at offset {}, expected {}", log.log_end_offset(), partition.end_offset)));
     }
     log.update_high_watermark(log.log_end_offset());
     // The first batch may begin before the log does.
@@ -139,7 +139,7 @@ fn end(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Result<()> {
     }
     log.update_high_watermark(log.log_end_offset());
     if log.last_stable_offset() < log.log_end_offset() {
-        return Err(failed(format!("the transaction at offset {} has no end", log.last_stable_offset())));
+        return Err(failed(format!("the transaction at offset {} has no commit or abort marker", log.last_stable_offset())));
     }
     Ok(())
 }

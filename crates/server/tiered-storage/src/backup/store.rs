@@ -83,7 +83,7 @@ impl<T> Newest<T> {
     /// Returns the value, but fails if all versions are corrupt instead of treating it as missing.
     pub(super) fn or_fail(self, warnings: &mut Vec<String>) -> Result<Option<T>> {
         if let (None, Some(damage)) = (&self.sound, self.damage.first()) {
-            return Err(failed(format!("{damage}, and no older version is sound; put it back, or remove it to go on without it")));
+            return Err(failed(format!("{damage}, and no older version is intact; restore the object, or delete it to continue without it")));
         }
         warnings.extend(self.damage.iter().map(|damage| format!("{damage}; an older version is used")));
         Ok(self.sound.map(|(_, value)| value))
@@ -139,7 +139,7 @@ impl Store {
             }
             (Ok((true, _)), None) => {
                 return Err(failed(format!(
-                    "{} is encrypted; give the cluster's rsm.config.encryption.*, to a tool with --remote-config",
+                    "{} is encrypted; set the cluster's rsm.config.encryption.* (for a tool, with --remote-config)",
                     self.url(name)
                 )));
             }
@@ -192,7 +192,7 @@ impl Store {
         let (bucket, key) = (self.storage.bucket(), self.key(name));
         bucket.put(&key, self.pack(name, value).await?).await?;
         let stored = bucket.get(&key, MAX_OBJECT_BYTES).await?;
-        format::unframe(name, &stored).map(drop).map_err(|_| self.damaged(name, "the store has not kept what was written"))
+        format::unframe(name, &stored).map(drop).map_err(|_| self.damaged(name, "the object read back differs from what was written"))
     }
 
     /// Writes an object unless it exists, and returns what it holds then.

@@ -62,7 +62,7 @@ stored!(AddedTopic: id, name);
 
 fn note(traces: &mut BTreeMap<Uuid, UnknownTopic>, id: Uuid, partition: i32) -> Result<&mut UnknownTopic> {
     if !(0..MAX_PARTITIONS).contains(&partition) {
-        return Err(failed(format!("the bucket has a partition {partition} of the topic with the id {id}; remove its folder")));
+        return Err(failed(format!("the bucket has an invalid partition number {partition} for topic id {id}; remove its folder")));
     }
     let trace = traces.entry(id).or_insert_with(|| UnknownTopic { id, ..UnknownTopic::default() });
     trace.partitions = trace.partitions.max(partition + 1);
@@ -188,7 +188,7 @@ fn addition(
     let name = match (&topic.name, &wanted.name) {
         _ if topic.source() == "none" => return Err(failed(format!("the bucket has no records of the topic with the id {id}"))),
         (Some(name), Some(other)) if name != other => {
-            return Err(failed(format!("the topic with the id {id} must keep its name {name}, which its segments have")));
+            return Err(failed(format!("topic id {id} must keep its name {name}, because its segments are stored under that name")));
         }
         (Some(name), _) | (None, Some(name)) => name,
         (None, None) => return Err(failed(format!("the bucket lacks the name of the topic {id}; give it as --add-topic {id}=NAME"))),

@@ -121,7 +121,7 @@ impl RemoteStorage {
         let manifest = self.decode(move || Manifest::parse(&bytes)).await?.map_err(|reason| self.damaged(&key, reason))?;
         let name = |segment: &SegmentMetadata| (segment.topic_id, segment.partition, segment.id, segment.start_offset);
         if name(&manifest.segment) != name(segment) {
-            return Err(self.damaged(&key, "it describes another segment"));
+            return Err(self.damaged(&key, "the manifest describes another segment"));
         }
         Ok(manifest)
     }
@@ -192,7 +192,7 @@ impl RemoteStorage {
         // indexes that Apache Kafka wrote, only a second answer shows that the first was wrong.
         let is_checked = matches!(index, IndexType::Offset | IndexType::ProducerSnapshot) || opened.manifest.additions.is_some();
         if !is_checked && opened.key.is_none() && stored != self.stored_index(&key, opened, index).await? {
-            return Err(self.damaged(&key, "the store has returned two different contents"));
+            return Err(self.damaged(&key, "two downloads of the object returned different contents"));
         }
         let opened = Arc::clone(opened);
         let check =

@@ -88,13 +88,13 @@ impl RemoteStorage {
         let (key, manifest) = (self.key(&name, MANIFEST)?, self.download_manifest(&name).await?);
         // The plug-in's manifest has no CRC, and here no metadata can confirm it.
         if manifest.additions.is_none() && manifest != self.download_manifest(&name).await? {
-            return Err(self.damaged(&key, "the store has returned two different contents"));
+            return Err(self.damaged(&key, "two downloads of the object returned different contents"));
         }
         // A prefix need not end with a slash, so a key does not show where the topic's name begins.
         if manifest.segment.topic != listed.topic {
             let (name, topic) = (self.name(&key), manifest.segment.topic.escape_debug().to_string());
             return Err(RemoteError::Config(format!(
-                "{name} is of the topic '{topic:.249}', so it was written with another rsm.config.key.prefix"
+                "{name} belongs to topic '{topic:.249}', so it was written with another rsm.config.key.prefix"
             )));
         }
         Ok(manifest.segment)

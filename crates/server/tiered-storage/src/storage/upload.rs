@@ -119,7 +119,7 @@ impl Encoder {
         let txn_index = indexes::aborted_txns(data.txn_index.as_deref().unwrap_or_default()).map_err(damaged)?;
         let file_size = data.log.len as u64;
         if file_size != segment.size_bytes || (segment.txn_index_empty && !txn_index.is_empty()) {
-            return Err(damaged("its size or transaction index differs from what was announced".to_owned()));
+            return Err(damaged("the segment's size or transaction index differs from its metadata".to_owned()));
         }
         data.aborted.retain(|txn| txn.first_offset <= segment.end_offset && txn.last_offset > segment.end_offset);
         data.aborted.extend_from_slice(&txn_index);

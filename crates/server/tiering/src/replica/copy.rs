@@ -94,7 +94,7 @@ impl Round<'_> {
         self.look()?;
         let SegmentMetadata { start_offset, end_offset, id, .. } = segment;
         if end_offset >= self.history.local_log_start_offset.max(self.highest_remote_offset + 1) {
-            return Err(format!("the list of segments has not taken the upload {id} of the offsets {start_offset} to {end_offset}"));
+            return Err(format!("upload {id} of offsets {start_offset} to {end_offset} was not added to the remote segment list"));
         }
         tracing::info!("{}: uploaded the offsets {start_offset} to {end_offset} as {id}", self.replica.partition.topic_partition());
         self.tiering.tier.count(&segment.topic, |counters| counters.copy_bytes += segment.size_bytes);

@@ -76,7 +76,7 @@ impl Round<'_> {
             let effect = format!("{name}: its only replica leads without comparing its end with the uploads");
             self.tiering
                 .warnings
-                .warn_limited(&effect, &format!("{cause}; that is harmless unless its disk is from a snapshot, and then stop it at once"));
+                .warn_limited(&effect, &format!("{cause}; harmless unless the disk was restored from a snapshot, in which case stop the broker immediately"));
             return Ok(false);
         }
         let end = self.history.log_end_offset;

@@ -105,7 +105,7 @@ impl Round<'_> {
         for id in replicas.into_iter().filter(|id| *id != tiering.broker_id()) {
             let offsets = tiering.replicas.offsets_on(id, partition.topic_partition()).await;
             if offsets.map_err(|problem| format!("another replica may still need them, and {problem}"))?.relies_on_store {
-                return Err(format!("broker {id} needs them until it has copied their records"));
+                return Err(format!("broker {id} needs the segments until it has copied their records"));
             }
         }
         Ok(())

@@ -40,7 +40,7 @@ impl Round<'_> {
         }
         let Some(hole) = self.trusted(|view| view.holes().pop())? else { return Ok(()) };
         if !self.history.is_complete() && self.view(|view| view.list.segments().any(|it| hole.contains(&it.end_offset)))? {
-            return Err("the log has lost its old leader epochs, and has not got them back from the store yet".to_owned());
+            return Err("the log's old leader epochs are missing and not yet recovered from the remote store".to_owned());
         }
         let (first, end, store) = (hole.start, hole.end, tiering.storage().bucket());
         Err(unreadable.map(text).unwrap_or_else(|| {

@@ -31,7 +31,7 @@ pub(crate) fn tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job>, Str
     }
     let mut tests: Vec<(String, Vec<Step>)> = Vec::new();
     let add = |tests: &mut Vec<(String, Vec<Step>)>, step, line| {
-        tests.last_mut().map(|(_, steps)| steps.push(step)).ok_or_else(|| format!("line {line} stands before the first --@test:"))
+        tests.last_mut().map(|(_, steps)| steps.push(step)).ok_or_else(|| format!("line {line} comes before the first --@test:"))
     };
     for piece in pieces {
         for directive in piece.directives {

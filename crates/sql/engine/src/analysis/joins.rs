@@ -57,7 +57,7 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
         let later = alias(first_source.max(second_source));
         return refuse(
             on.place,
-            format!("A join criteria can only reference sources that are joined by then, and {later} is joined later."),
+            format!("A join criteria can only reference sources that are already joined, but {later} is joined later."),
         );
     }
     check_windows(&scope.sources[first_source], &scope.sources[second_source], on.place)?;

@@ -294,14 +294,14 @@ fn windowing(window: &Window, is_final: bool, purpose: QueryKind) -> SqlResult<W
     let problem = match (advance, retention) {
         (Some(_), _) if size <= 0 => "Window size (sizeMs) must be larger than zero.".to_owned(),
         (None, _) if size <= 0 => "Gap time (inactivityGapMs) cannot be zero or negative.".to_owned(),
-        _ if size.max(grace).max(retention.unwrap_or(0)) > ENDLESS => format!("The lengths of a window must be at most {ENDLESS} ms."),
+        _ if size.max(grace).max(retention.unwrap_or(0)) > ENDLESS => format!("Window durations must be at most {ENDLESS} ms."),
         (Some(advance), _) if advance <= 0 || advance > size => {
             format!(
                 "Window advancement interval should be more than zero and less than window duration which is {size} ms, but given advancement interval is: {advance} ms"
             )
         }
         (Some(advance), _) if size / advance > MAX_WINDOWS_PER_ROW => {
-            format!("Each row would fall into {} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Advance by more.", size / advance)
+            format!("Each row would fall into {} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Increase ADVANCE BY.", size / advance)
         }
         _ if purpose == QueryKind::OneOff => return Ok(Windowing { size, advance, grace: ENDLESS, retention: None, is_final: false }),
         (_, Some(retention)) if retention < size + grace => format!(

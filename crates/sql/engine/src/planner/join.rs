@@ -109,9 +109,8 @@ fn without_grace(kind: JoinKind) -> String {
 /// still being repartitioned.
 fn overtake_warning(table: &Name) -> String {
     format!(
-        "The table {} goes through an internal topic, because of the format of its key. Rows of the stream can overtake its rows \
-         there and then find no match, above all while the query starts. To make them wait, create the query after \
-         SET 'max.task.idle.ms'='5000';",
+        "The table {} goes through an internal topic because of its key format. Stream rows can overtake table updates and find no \
+         match, especially at startup. To make them wait, create the query after SET 'max.task.idle.ms'='5000';",
         quoted(table)
     )
 }
@@ -124,8 +123,8 @@ const NEVER_UNMATCHED: &str = "Without a server, this outer join shows only the 
 /// the table cannot be loaded first.
 fn shared_topic_warning(table: &Name) -> String {
     format!(
-        "The table {} has the topic of a stream that it is joined with. So the join does not see its present rows, but those that \
-         it had when each record was written.",
+        "The table {} has the topic of a stream in the same join, so each record is joined with the table's state at that record's \
+         time, not with its current state.",
         quoted(table)
     )
 }
@@ -215,7 +214,7 @@ impl JoinPlanner<'_> {
                 let stores = Box::new([store(this, 2 * self.index, &left)?, store(other, 2 * self.index + 1, &right)?]);
                 let grace = if context.purpose == QueryKind::OneOff { Some(ENDLESS) } else { within.grace.map(|grace| grace.millis()) };
                 if [within.before, within.after].iter().chain(&within.grace).any(|length| length.millis() >= ENDLESS) {
-                    return refuse(info.place, format!("The lengths of WITHIN must be below {ENDLESS} ms."));
+                    return refuse(info.place, format!("WITHIN durations must be less than {ENDLESS} ms."));
                 }
                 JoinStrategy::Streams { before: within.before.millis(), after: within.after.millis(), grace, stores }
             }

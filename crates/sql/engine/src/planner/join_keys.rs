@@ -89,7 +89,7 @@ impl KeyPlanner<'_> {
         // next join, which would yield false matches.
         let is_optional = self.context.purpose == QueryKind::OneOff && self.may_be_missing(info.left_source);
         if is_optional && scope.sources[..=self.joins.len()].iter().all(|aliased| aliased.source.kind == SourceKind::Table) {
-            let advice = "Join on the key of a table that every row has, or make the outer join the last.";
+            let advice = "Join on the key of a table that is present in every row, or put the outer join last.";
             return refuse(info.condition, format!("Invalid join condition: {} can be NULL after the outer join. {advice}", info.left));
         }
         let continues = previous.filter(|previous| !is_optional && previous.equal.contains(&info.left));

@@ -52,7 +52,7 @@ pub(super) fn check(format: Format, value: &Value, sql_type: &SqlType) -> Result
             Err(format!("{format} cannot hold a date whose year has more than four digits"))
         }
         (Value::Timestamp(ms), _) if is_protobuf(format) && ms.div_euclid(1000).checked_mul(1000).is_none() => {
-            Err(format!("{format} cannot hold the second in which the timestamp {ms} lies"))
+            Err(format!("timestamp {ms} is out of range for {format}"))
         }
         (Value::Array(items), _) if is_protobuf(format) && items.iter().any(Value::is_null) => {
             Err(format!("{format} cannot hold a NULL in an array"))

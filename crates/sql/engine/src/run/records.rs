@@ -82,7 +82,7 @@ fn within_capacity<'a, T: Clone + 'static>(
         let row = row_of(&mut whole);
         for (index, Column { name, sql_type, .. }) in &limited {
             if let Some(Err(cause)) = row.get(*index).map(|value| capacity::check(format, value, sql_type)) {
-                log.failed(format_args!("Error keeping column {name}, which becomes NULL: {cause}"), row);
+                log.failed(format_args!("Failed to store column {name}; writing NULL instead: {cause}"), row);
                 row[*index] = Value::Null;
             }
         }

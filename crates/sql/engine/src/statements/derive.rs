@@ -133,7 +133,7 @@ fn plan(query: &Query, target: SinkTarget<'_>, statement: &str, situation: State
     }
     let is_dependent = |name: &&Name| target.existing.is_none() && situation.catalog.metastore.descends(name, target.name);
     if let Some(dependent) = analysis.scope.sources.iter().map(|aliased| &aliased.source.name).find(is_dependent) {
-        let message = format!("Cannot make {} from {dependent}, which is made from it: rows would circle for ever.", target.name);
+        let message = format!("Cannot derive {} from {dependent}: this would create a circular dependency.", target.name);
         return refuse(query.from.source.place, message);
     }
     let mut context = Context::new(situation.settings, QueryKind::Persistent, situation.registry);

@@ -102,7 +102,7 @@ pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>
     // The integer 0x0000_0001_0000_0000 also starts like the Confluent wire format.
     if is_framed && sample.counts.of_eight_bytes < sample.counts.all {
         let next = if registry.is_some() { "the registry does not know them; check its URL" } else { "give the URL of the registry" };
-        return Err(SqlError::new(format!("The {}s of the topic {topic} name schemas of a Schema Registry: {next}", part.name())));
+        return Err(SqlError::new(format!("The {}s of the topic {topic} reference schemas of a Schema Registry: {next}", part.name())));
     }
     Ok(sample.guess_without_schema())
 }
@@ -136,5 +136,5 @@ fn from_schema(stored: &StoredSchema, message: Option<String>, part: Part) -> Sq
         }
     }
     let reason = failure.map(|error| error.message).unwrap_or_default();
-    Err(SqlError::new(format!("The schema {} gives no columns: {reason}", stored.id)))
+    Err(SqlError::new(format!("Cannot infer columns from schema {}: {reason}", stored.id)))
 }

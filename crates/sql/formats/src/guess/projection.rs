@@ -120,7 +120,7 @@ impl Projection {
 
     fn read_root(&mut self, bytes: &[u8], row: &mut [Value]) -> Result<(), RecordError> {
         match &mut self.root {
-            Root::Columns(_) if bytes.starts_with(&[0, 0]) => Err(RecordError::record("It begins as a Schema Registry's records do")),
+            Root::Columns(_) if bytes.starts_with(&[0, 0]) => Err(RecordError::record("The record appears to use the Schema Registry wire format")),
             Root::Columns(fields) => {
                 let text = text_of(bytes).map_err(RecordError::record)?;
                 let mut parser = Parser::new(&text, DIALECT);

@@ -85,7 +85,7 @@ impl Json {
     /// The slow path, which reads any record and produces the errors.
     pub(crate) fn read_tree(&self, input: Input<'_>) -> Result<Row, RecordError> {
         if input.bytes.starts_with(&[0, 0]) {
-            return Err(RecordError::record("It begins as a Schema Registry's records do; use the format JSON_SR, AVRO or PROTOBUF"));
+            return Err(RecordError::record("The record appears to use the Schema Registry wire format; use the format JSON_SR, AVRO or PROTOBUF"));
         }
         let text = leading_text(input.bytes, |text| document(text, self.reader.is_strict).is_ok()).map_err(RecordError::record)?;
         let document = document(&text, self.reader.is_strict)?;

@@ -29,7 +29,7 @@ struct RowReader {
 
 impl RowReader {
     fn new(physical: SchemaCodec, root: &SqlType, is_unwrapped: bool, is_own_avro: bool) -> Result<RowReader, RecordError> {
-        let schema = physical.schema().ok_or_else(|| RecordError::setup("The schema allows values of every type"))?;
+        let schema = physical.schema().ok_or_else(|| RecordError::setup("Unsupported schema: it accepts values of any type"))?;
         Ok(RowReader { reading: ReadPlan::new(root, schema, is_own_avro, ""), physical, is_unwrapped })
     }
 
@@ -47,7 +47,7 @@ struct RowWriter {
 
 impl RowWriter {
     fn new(physical: SchemaCodec, root: &SqlType, is_unwrapped: bool, format: Format) -> Result<RowWriter, RecordError> {
-        let schema = physical.schema().ok_or_else(|| RecordError::setup("The schema allows values of every type"))?;
+        let schema = physical.schema().ok_or_else(|| RecordError::setup("Unsupported schema: it accepts values of any type"))?;
         Ok(RowWriter { writing: WritePlan::new(root, schema, format)?, physical, is_unwrapped })
     }
 
@@ -165,7 +165,7 @@ impl Registered {
     }
 
     fn other_type(&self, stored: &StoredSchema) -> String {
-        format!("The schema {} is of the type {}, and the format is {}", stored.id, stored.schema.schema_type, self.spec.format)
+        format!("Schema {} has type {}, which does not match format {}", stored.id, stored.schema.schema_type, self.spec.format)
     }
 }
 
@@ -200,7 +200,7 @@ impl Layout for Registered {
 
 fn framed(part: Part, input: Input<'_>) -> Result<Framed<'_>, RecordError> {
     Framed::read(part, input.headers, input.bytes)
-        .ok_or_else(|| RecordError::record("Unknown magic byte! It names no schema of a registry"))
+        .ok_or_else(|| RecordError::record("Unknown magic byte! The record has no Schema Registry id"))
 }
 
 /// JSON_SR that is read by the columns alone, with the coercions of JSON.

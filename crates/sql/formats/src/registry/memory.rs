@@ -49,7 +49,7 @@ impl State {
             self.last_id = (self.last_id..i32::MAX).map(|id| id + 1).find(|id| !self.schemas.contains_key(id))?;
             Some(self.last_id)
         };
-        let id = wanted.or(known).or_else(next).ok_or_else(|| RegistryError::Refused("there is no free id".to_owned()))?;
+        let id = wanted.or(known).or_else(next).ok_or_else(|| RegistryError::Refused("schema ids are exhausted".to_owned()))?;
         if self.schemas.get(&id).is_some_and(|stored| stored.schema != schema) {
             return Err(RegistryError::Refused(format!("another schema has the id {id}")));
         }

@@ -40,7 +40,7 @@ impl Builder<'_> {
         if self.purpose != CompileMode::Typing && function.kind != FunctionKind::Scalar {
             let kind = if function.kind == FunctionKind::Table { "a table" } else { "an aggregate" };
             return Err(SqlError::new(format!(
-                "Can't find any functions with the name '{name}' that can stand here: it is {kind} function"
+                "Can't find any functions with the name '{name}' that are allowed here: it is {kind} function"
             )));
         }
         let call = self.resolve(function, arguments)?;
@@ -106,7 +106,7 @@ impl Builder<'_> {
     }
 
     fn lambda(&mut self, declared: &ParamType, parameters: &[Name], body: &Expr, bindings: &mut Bindings) -> SqlResult<Code> {
-        let ParamType::Lambda(inputs, result) = declared else { return Err(SqlError::new("A lambda cannot stand here.")) };
+        let ParamType::Lambda(inputs, result) = declared else { return Err(SqlError::new("A lambda is not allowed here.")) };
         let inputs = inputs.iter().map(|input| input.resolve(bindings)).collect::<SqlResult<Vec<_>>>()?;
         let outer = self.variables.len();
         self.variables.extend(parameters.iter().cloned().zip(inputs.iter().cloned()));

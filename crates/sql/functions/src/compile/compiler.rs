@@ -108,7 +108,7 @@ impl<'a> Compiler<'a> {
         let mut builder = self.builder(self.purpose);
         let resolved = match &call.kind {
             ExprKind::Call { name, arguments } if find(name)?.kind == kind => builder.resolve(find(name)?, arguments),
-            _ => Err(SqlError::new(format!("{call} is not a call of the right kind of function."))),
+            _ => Err(SqlError::new(format!("{call} calls a kind of function that is not allowed here."))),
         };
         let mut resolved = resolved.map_err(|error| error.at(call.place))?;
         for argument in &mut resolved.values {

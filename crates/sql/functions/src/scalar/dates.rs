@@ -59,7 +59,7 @@ fn now() -> i64 {
 }
 
 fn date(days: i64) -> Outcome {
-    i32::try_from(days).map(Value::Date).map_err(|_| Failure::new("The date is too far from 1970"))
+    i32::try_from(days).map(Value::Date).map_err(|_| Failure::new("The date is out of range"))
 }
 
 fn shift(arguments: Arguments, sign: i64) -> Outcome {
@@ -108,13 +108,13 @@ fn parse_time(arguments: Arguments, pattern: &DateTimeFormatter, _: &ZoneId) -> 
         fail!("Time format contains date field.");
     }
     if !parsed.has_hour() {
-        fail!("The pattern does not tell the hour of the day");
+        fail!("The pattern must include the hour of the day");
     }
     Ok(Value::Time((parsed.time()? % DAY_MS) as i32))
 }
 
 fn parse_days(arguments: Arguments, pattern: &DateTimeFormatter, _: &ZoneId) -> Outcome {
-    let Some(days) = pattern.parse(arguments.text(0)?)?.date()? else { fail!("The pattern does not tell a whole date") };
+    let Some(days) = pattern.parse(arguments.text(0)?)?.date()? else { fail!("The pattern must specify a complete date") };
     Ok(Value::Integer(days as i32))
 }
 

@@ -32,7 +32,7 @@ fn matches<'a>(pattern: &'a Regex, text: &'a str) -> impl Iterator<Item = Outcom
 
 /// Returns nothing for a group that the pattern does not have.
 fn group(pattern: &Regex, arguments: Arguments) -> Outcome<Option<usize>> {
-    let Ok(group) = usize::try_from(arguments.integer_or(2, 0)) else { fail!("The number of a group must not be negative") };
+    let Ok(group) = usize::try_from(arguments.integer_or(2, 0)) else { fail!("The capture group index must not be negative") };
     Ok(Some(group).filter(|group| *group <= pattern.group_count()))
 }
 

@@ -323,6 +323,6 @@ pub(crate) fn too_long(bytes: usize) -> SqlError {
 }
 
 pub(super) fn too_deep(place: Span) -> SqlError {
-    let cause = format!("An expression or a type may have {MAX_DEPTH} levels, and each operator of a chain such as a + b + c is one.");
+    let cause = format!("Expressions and types are limited to {MAX_DEPTH} levels of nesting; each operator in a + b + c adds a level.");
     SqlError::new(format!("line {}:{}: Statement is too large to parse. {cause}", place.line, place.column)).at(place)
 }

@@ -20,7 +20,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
     let mut joins = Vec::new();
     while let Some(join) = join(parser)? {
         if joins.len() == MAX_JOINS {
-            parser.refuse(join.at.0, format!("A query may have {MAX_JOINS} joins. Put the others into a query of their own."));
+            parser.refuse(join.at.0, format!("A query may have at most {MAX_JOINS} joins. Split it into several queries."));
         }
         joins.push(join);
     }
@@ -131,9 +131,9 @@ pub(super) fn interval(parser: &mut Parser<'_>) -> SqlResult<Interval> {
     let unit = time_unit(parser.peek()).ok_or_else(|| parser.expected("MILLISECONDS, SECONDS, MINUTES, HOURS or DAYS"))?;
     parser.advance();
     if amount < 0 {
-        parser.refuse(parser.since(start), "A length of time must not be negative.");
+        parser.refuse(parser.since(start), "A duration must not be negative.");
     } else if amount.checked_mul(unit.millis()).is_none() {
-        parser.refuse(parser.since(start), "A length of time must fit into a BIGINT of milliseconds.");
+        parser.refuse(parser.since(start), "A duration in milliseconds must fit into a BIGINT.");
     }
     Ok(Interval { amount, unit })
 }

@@ -21,7 +21,7 @@ pub(crate) trait Accumulator: Send {
 
     /// Removes the oldest row. Supported only after `Aggregate::start_sliding`.
     fn remove_oldest(&mut self) -> Outcome<()> {
-        Err(Failure::Fatal("This aggregate cannot take a row out of its frame. Start the frame at UNBOUNDED PRECEDING.".to_owned()))
+        Err(Failure::Fatal("This aggregate does not support sliding frames. Start the frame at UNBOUNDED PRECEDING.".to_owned()))
     }
 
     /// Returns the result so far. More rows may follow.

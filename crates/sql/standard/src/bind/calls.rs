@@ -139,7 +139,7 @@ impl Binder<'_> {
         let pending = pending?;
         let used: Vec<ColumnId> = pending.arguments.iter().chain(&pending.filter).flat_map(Expr::columns).collect();
         if self.level.parameters.iter().any(|(_, parameter)| parameter.columns().iter().any(|id| used.contains(id))) {
-            return refuse(place, "An aggregate cannot use the parameter of a lambda around it.");
+            return refuse(place, "An aggregate cannot use the parameter of an enclosing lambda.");
         }
         // By the standard, such a call would make the query around this one an aggregation.
         if !used.is_empty() && !self.level.columns.iter().any(|column| used.contains(&column.id)) {

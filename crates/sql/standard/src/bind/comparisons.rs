@@ -21,7 +21,7 @@ impl Binder<'_> {
     pub(super) fn comparison(&mut self, operator: ComparisonOperator, left: &syntax::Expr, right: &syntax::Expr) -> SqlResult<Expr> {
         if let (ExprKind::Row(lefts), ExprKind::Row(rights)) = (&left.kind, &right.kind) {
             if lefts.len() != rights.len() {
-                return refuse(left.place.through(right.place), "Both rows need as many values.");
+                return refuse(left.place.through(right.place), "Cannot compare rows: the left row needs as many values as the right.");
             }
             return self.rows_compared(operator, lefts, rights);
         }

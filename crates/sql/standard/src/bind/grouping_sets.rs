@@ -49,7 +49,7 @@ impl Binder<'_> {
         calls: &mut Calls,
     ) -> SqlResult<Repetition> {
         if let Some(call) = calls.groupings.iter().find(|call| !call.arguments.iter().all(|argument| keys.contains(argument))) {
-            return refuse(call.place, "GROUPING takes only keys of GROUP BY. Write them as they stand there.");
+            return refuse(call.place, "GROUPING takes only keys of GROUP BY, written exactly as in that clause.");
         }
         // A key may be written several times.
         let first_like = |key: &Expr| keys.iter().position(|other| other == key).unwrap_or(0);

@@ -136,6 +136,6 @@ impl Binder<'_> {
 }
 
 fn fields(base: Expr, place: Span) -> SqlResult<Vec<Item>> {
-    let Type::Struct(fields) = &base.ty else { return refuse(place, format!("Only a STRUCT has fields for *, but this is {}.", base.ty)) };
+    let Type::Struct(fields) = &base.ty else { return refuse(place, format!("Only a STRUCT can be expanded with *, but this is {}.", base.ty)) };
     fields.iter().map(|(name, _)| Ok(Item::new(at(place, field(base.clone(), name))?, name.clone(), place))).collect()
 }

@@ -52,7 +52,7 @@ impl Binder<'_> {
                 let body = at(lambda.place, coerce(self.lambda(lambda, &[&[self.column(state)], &seen[..]].concat())?, &ty))?;
                 return Ok(Some(Expr::new(Kind::Lambda(Iteration::Reduce { item, state }), ty, vec![array, both.remove(0), body])));
             }
-            _ => return refuse(place, format!("These arguments do not fit {name}. DESCRIBE FUNCTION {name}; shows those that do.")),
+            _ => return refuse(place, format!("Invalid arguments for {name}. Run DESCRIBE FUNCTION {name}; to list its signatures.")),
         };
         if is_map { call("MAP_FROM_ENTRIES", vec![result], &self.context).map(Some) } else { Ok(Some(result)) }
     }
@@ -68,7 +68,7 @@ impl Binder<'_> {
             }
             _ => {
                 let names = ["x", "(x, y)", "(x, y, z)"][values.len() - 1];
-                refuse(lambda.place, format!("A lambda of the form {names} => … must stand here."))
+                refuse(lambda.place, format!("Expected a lambda of the form {names} => … here."))
             }
         }
     }

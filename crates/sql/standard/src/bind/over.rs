@@ -162,8 +162,8 @@ fn in_units(decimal: Expr, scale: u32) -> Expr {
         let Value::Decimal(number) = &values[0] else { return Ok(Value::Null) };
         let units =
             (number.with_scale(scale.into()) == **number).then(|| number.with_scale(scale.into()).into_bigint_and_scale().0.to_i64());
-        let advice = "Cast what ORDER BY has to a DECIMAL of up to 18 digits, or to DOUBLE.";
-        units.flatten().map(Value::BigInt).ok_or_else(|| Failure::Fatal(format!("RANGE cannot measure from {number}. {advice}")))
+        let advice = "Cast the ORDER BY expression to a DECIMAL of up to 18 digits, or to DOUBLE.";
+        units.flatten().map(Value::BigInt).ok_or_else(|| Failure::Fatal(format!("Cannot apply a RANGE offset to {number}. {advice}")))
     })
 }
 
@@ -205,7 +205,7 @@ fn positional(name: &str, mut arguments: Vec<Expr>, place: Span) -> SqlResult<(T
                 "NTILE" => "a positive integer",
                 "FIRST_VALUE" | "LAST_VALUE" => "one value",
                 "NTH_VALUE" => "a value and a positive integer",
-                "LAG" | "LEAD" => "a value, and perhaps an integer and a default",
+                "LAG" | "LEAD" => "a value, and optionally an integer and a default",
                 _ => "no argument",
             };
             return refuse(place, format!("{name} takes {takes}."));

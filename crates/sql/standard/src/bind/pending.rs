@@ -110,7 +110,7 @@ impl Calls {
             Some(Stage::Window) => ("A window function", "Select it in a subquery."),
             Some(Stage::Table) => ("A table function", "Join it instead: FROM topic, UNNEST(array) AS item."),
         };
-        refuse(place, format!("{what} cannot stand in {clause}. {advice}"))
+        refuse(place, format!("{what} is not allowed in {clause}. {advice}"))
     }
 
     pub(super) fn refuse_in(&self, value: &Expr, clause: &str, place: Span) -> SqlResult<()> {

@@ -137,7 +137,7 @@ fn named(mut source: Source, own: Option<&Name>, alias: Option<&Alias>) -> SqlRe
     source.columns.iter_mut().for_each(|column| column.source = name.cloned());
     let mut shown = source.columns.iter_mut().filter(|column| column.role != Role::Pseudo);
     for new in alias.into_iter().flat_map(|alias| &alias.columns) {
-        let Some(column) = shown.next() else { return refuse(new.place, format!("The table has no column left to call {}.", new.name)) };
+        let Some(column) = shown.next() else { return refuse(new.place, format!("Too many column aliases: the table has no column left for {}.", new.name)) };
         column.name = new.name.clone();
     }
     Ok(source)

@@ -31,7 +31,7 @@ impl Binder<'_> {
 
     fn inner(&mut self, query: &Query, width: Option<usize>) -> SqlResult<Relation> {
         if !self.level.parameters.is_empty() {
-            return Err(SqlError::new("A subquery cannot stand in a lambda. Select its result in a WITH, and use that column."));
+            return Err(SqlError::new("A subquery is not allowed in a lambda. Select its result in a WITH, and use that column."));
         }
         if self.level.is_trial {
             return Err(SqlError::new("A subquery equals no other expression."));

@@ -42,13 +42,13 @@ impl Binder<'_> {
             WindowKind::Session { .. } => return refuse(place, "The gap of a session must be more than zero."),
         };
         if advance <= 0 || advance > size {
-            return refuse(place, "A window must last more than zero, and advance by more than zero and at most by its size.");
+            return refuse(place, "Window size and advance must be positive, and the advance must not exceed the size.");
         }
         if size / advance > MAX_WINDOWS_PER_ROW {
             let count = size / advance;
             return refuse(
                 place,
-                format!("Each row would fall into {count} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Advance by more."),
+                format!("Each row would fall into {count} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Increase ADVANCE BY."),
             );
         }
         let first = if size == advance {

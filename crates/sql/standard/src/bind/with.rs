@@ -35,10 +35,10 @@ impl Binder<'_> {
         let syntax::Query { body: Body::Set { operator: SetOperator::Union, is_all, left, right, place }, limit: None, offset: 0, .. } =
             &table.query
         else {
-            return refuse(table.name.place, "A recursion must be its first rows, UNION or UNION ALL, and its step, without LIMIT.");
+            return refuse(table.name.place, "A recursive CTE must be a base query, UNION or UNION ALL, and a recursive query, without LIMIT.");
         };
         if !(table.query.with.is_empty() && table.query.order_by.is_empty()) {
-            return refuse(table.name.place, "A recursion cannot have its own WITH or ORDER BY. Move that to the query that uses it.");
+            return refuse(table.name.place, "A recursive CTE cannot have its own WITH or ORDER BY. Move that to the query that uses it.");
         }
         let mut first = self.body(left, &[])?;
         rename(&mut first.outputs, table)?;
@@ -91,14 +91,14 @@ impl Binder<'_> {
         let (mut outputs, mut order) = (table.outputs.clone(), table.order.clone());
         let Some(index) = table.index else {
             if !is_first {
-                return refuse(name.place, "The step of a recursion can name it only once.");
+                return refuse(name.place, "A recursive CTE can reference itself only once.");
             }
             let plan = Plan::leaf(Op::Working(outputs.iter().map(|output| output.id).collect()));
             return Ok(Some(Relation { rows: Rows { plan, ..Rows::default() }, outputs }));
         };
         let outer = Vec::from_iter(self.shared[index].outer());
         if !is_first && !outer.is_empty() {
-            return refuse(name.place, format!("{} uses a column of a query around it, so it can be named only once.", name.name));
+            return refuse(name.place, format!("{} uses a column of an outer query, so it can be referenced only once.", name.name));
         }
         // The first reference keeps the column ids, so that a CTE used once can be inlined.
         let mut columns: Vec<(ColumnId, ColumnId)> = Vec::new();
@@ -114,7 +114,7 @@ impl Binder<'_> {
 
 fn rename(outputs: &mut [Output], table: &syntax::CommonTable) -> SqlResult<()> {
     if let Some(extra) = table.columns.get(outputs.len()) {
-        return refuse(extra.place, format!("{} has no column left to call {}.", table.name.name, extra.name));
+        return refuse(extra.place, format!("Too many column aliases: {} has no column left for {}.", table.name.name, extra.name));
     }
     for (output, name) in outputs.iter_mut().zip(&table.columns) {
         (output.name, output.heading) = (name.name.clone(), name.name.clone());

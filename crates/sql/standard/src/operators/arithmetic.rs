@@ -96,7 +96,7 @@ pub(crate) fn may_be_inexact(expression: &Expr) -> bool {
 pub(crate) fn sign(is_negative: bool, value: Expr) -> SqlResult<Expr> {
     let ty = value.ty.clone();
     if !ty.is_number() && !matches!(ty, Type::Null | Type::Interval) {
-        return Err(SqlError::new(format!("A sign needs a number or an INTERVAL, not {ty}. Cast the value to a number.")));
+        return Err(SqlError::new(format!("Unary plus or minus needs a number or an INTERVAL, not {ty}. Cast the value to a number.")));
     }
     Ok(if is_negative { Expr::strict("NEGATE", ty, vec![value], |values| negated(&values[0])) } else { value })
 }

@@ -68,7 +68,7 @@ fn unsupported(from: &Type, to: &Type) -> SqlError {
         (Type::Timestamp | Type::Date | Type::Interval, _) if to.is_number() => "EPOCH gives the seconds, and EPOCH_MS the milliseconds.",
         (Type::Bytes, _) => "Decode the bytes with FROM_BYTES.",
         (Type::String, Type::Array(_) | Type::Map(..) | Type::Struct(_)) => "Read JSON with JSON_ITEMS, JSON_RECORDS or EXTRACTJSONFIELD.",
-        _ => "Cast the value to STRING first, or take it apart.",
+        _ => "Cast the value to STRING first, or cast its parts separately.",
     };
     SqlError::new(format!("Cast of {from} to {to} is not supported. {advice}"))
 }
@@ -86,7 +86,7 @@ fn to_moment(value: Expr, to: &Type, user: &str) -> SqlResult<Expr> {
     let advice = match value.ty {
         Type::Null | Type::String | Type::TimeText | Type::Date | Type::Timestamp => return cast_to(value, to),
         ref ty if ty.is_number() => "Convert milliseconds since 1970 with FROM_UNIXTIME, and seconds with TO_TIMESTAMP.",
-        _ => "Give it a DATE, a TIMESTAMP or the text of one.",
+        _ => "Pass a DATE, a TIMESTAMP or a string that contains one.",
     };
     Err(SqlError::new(format!("{user} needs a time, not {}. {advice}", value.ty)))
 }

@@ -100,7 +100,7 @@ pub(crate) fn field(base: Expr, name: &str) -> SqlResult<Expr> {
         }
         other => {
             let advice = match other {
-                Type::String => "Read a field of a text in JSON with EXTRACTJSONFIELD.",
+                Type::String => "Use EXTRACTJSONFIELD to read a field of a JSON string.",
                 Type::Array(_) | Type::Map(..) => "Take an element first, as in list[1].",
                 _ => "Only a STRUCT has fields.",
             };
@@ -133,7 +133,7 @@ pub(crate) fn subscript(base: Expr, index: Expr) -> SqlResult<Expr> {
         }
         (Type::Map(key, value), _) => entry(base, &key, value, index),
         (other, _) => Err(SqlError::new(format!(
-            "A subscript needs an ARRAY or a MAP, not {other}. Take a field with a dot, and a part of a text with SUBSTR."
+            "A subscript needs an ARRAY or a MAP, not {other}. Use a dot for struct fields, and SUBSTR for strings."
         ))),
     }
 }

@@ -86,7 +86,7 @@ pub(crate) fn excerpt(text: &str) -> String {
 
 pub(crate) fn too_large() -> Failure {
     let limit = MAX_VALUE_BYTES >> 20;
-    Failure::Fatal(format!("A value would be larger than the limit of {limit} MiB. Make it from less, or leave out its row with WHERE."))
+    Failure::Fatal(format!("A value would be larger than the limit of {limit} MiB. Use smaller inputs, or filter out the row with WHERE."))
 }
 
 pub(crate) fn check_bytes(bytes: usize) -> Outcome<()> {

@@ -118,7 +118,7 @@ impl Writer<'_> {
         let with = format!("WITH RECURSIVE working({}) AS ({compound} LIMIT {MAX_RECURSION_ROWS} + 1)", names(working));
         let rows = self.database.insert(&format!("{with} INSERT INTO {name} SELECT * FROM working"))?;
         if rows > MAX_RECURSION_ROWS {
-            bail!("A recursion has made more than {MAX_RECURSION_ROWS} rows. Give its step a WHERE that ends it.");
+            bail!("A recursive CTE produced more than {MAX_RECURSION_ROWS} rows. Add a terminating WHERE condition.");
         }
         Ok(TempTable { name, columns: columns.to_vec(), rows })
     }

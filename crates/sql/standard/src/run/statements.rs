@@ -55,7 +55,7 @@ impl Writer<'_> {
                 None => self.unary(plan, input),
             },
             (_, [input]) => self.unary(plan, input),
-            _ => anyhow::bail!("The plan of the query has an operator without its input."),
+            _ => anyhow::bail!("Invalid query plan: an operator has no input."),
         }
     }
 

@@ -25,7 +25,7 @@ fn each_error_names_its_cause() {
         ("SELECT DISTINCT city FROM trips ORDER BY km", "only what is selected"),
         ("SELECT km FROM trips ORDER BY 2", "names no column"),
         ("SELECT SUM(km) AS s FROM trips WHERE s > 1", "Use HAVING"),
-        ("SELECT SUM(MAX(km)) FROM trips", "An aggregate cannot stand in SUM"),
+        ("SELECT SUM(MAX(km)) FROM trips", "An aggregate is not allowed in SUM"),
         ("SELECT UNNEST(tags), COUNT(*) FROM events GROUP BY 1", "FROM topic, UNNEST(array)"),
         (&format!("SELECT {} FROM trips WHERE km < 0", large("0").replace("city", "'abc'")), "The constants of the query"),
         (&format!("SELECT {nested}"), "repeats its subqueries"),

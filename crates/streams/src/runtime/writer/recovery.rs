@@ -110,7 +110,7 @@ impl Writer {
             }
             let is_known = target.read_rules(&self.app).await;
             if is_known && target.is_internal && flaws.contains(&Violation::Time) && !target.rules.limits_time() {
-                return Err(StreamsError::Unavailable(format!("{} has refused a timestamp before its limit was lifted", target.name)));
+                return Err(StreamsError::Unavailable(format!("{} rejected a record before its timestamp limit was raised", target.name)));
             }
         }
         Ok(())

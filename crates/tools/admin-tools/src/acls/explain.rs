@@ -211,7 +211,7 @@ pub fn answer(bindings: Vec<AclBinding>, has_networks: bool, asked: AclBinding, 
     let principal = Principal::parse(&principal).ok_or_else(|| Usage::new("use the format User:alice"))?;
     let host = match host.as_str() {
         WILDCARD => host,
-        text => host_text(text.parse().map_err(|_| Usage::new("the host is the client's IP address"))?),
+        text => host_text(text.parse().map_err(|_| Usage::new("the host must be the client's IP address"))?),
     };
     let (acls, authorizer) = authorizer_of(bindings, has_networks);
     Ok(Explanation::new(&AccessQuery { principal, host, operation, pattern }, &authorizer, &acls, program).json())

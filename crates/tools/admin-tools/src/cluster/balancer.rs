@@ -68,7 +68,7 @@ async fn set_paused(session: &mut Session, admin: &Admin, is_paused: bool) -> an
                 continue;
             }
             Some(_) => {
-                return Err(Failure::new(format!("the controller does not show {PAUSED}={is_paused}")).advise("see 'ottla health'").into());
+                return Err(Failure::new(format!("the controller does not report {PAUSED}={is_paused}")).advise("see 'ottla health'").into());
             }
         }
         return Ok(status);

@@ -121,7 +121,7 @@ async fn check_permissions(admin: &Admin, id: i32) -> Result<(), Failure> {
         return Ok(());
     }
     let failure = Failure::new(format!("broker {id} does not report its replicas, and this user has no permission to describe all topics"));
-    Err(failure.advise("connect as a user who does, or start the broker; if you know it is empty, use 'unregister'"))
+    Err(failure.advise("connect as a user with that permission, or start the broker; if you know it is empty, use 'unregister'"))
 }
 
 /// Returns the brokers whose `cordoned.log.dirs` must change. Uncordons added brokers in `disks`.
@@ -147,7 +147,7 @@ async fn cordons(session: &mut Session, admin: &Admin, request: &Request, disks:
             (_, Some(config)) if config.value.as_deref() != Some("*") => {
                 let list = config.value.as_deref().unwrap_or_default();
                 if !list.is_empty() && config.source == ConfigSource::DynamicBrokerConfig {
-                    session.warn(format_args!("this replaces {CORDONED}={list} of broker {id}; set that again before you add it back"));
+                    session.warn(format_args!("this replaces {CORDONED}={list} of broker {id}; restore that config before re-adding the broker"));
                 }
                 cordons.push(id);
             }

@@ -70,7 +70,7 @@ async fn outcome(admin: &Admin, id: i32, before: &DamageReport) -> anyhow::Resul
     let mut pauses_left = POLLS_AFTER_FAILED_REPAIR;
     loop {
         let now = report_of(admin, id).await?.filter(|now| now.scrubs_requested > before.scrubs_requested);
-        let now = now.ok_or_else(|| Failure::new(format!("broker {id} has restarted during its scrub")).advise("run this again"))?;
+        let now = now.ok_or_else(|| Failure::new(format!("broker {id} restarted during its scrub")).advise("run this again"))?;
         if now.scrubs_answered > before.scrubs_requested && now.damaged.iter().all(|damaged| damaged.advice.is_some()) {
             if now.damaged.is_empty() || pauses_left == 0 {
                 let (found, repaired) = (now.found.saturating_sub(before.found), now.repaired.saturating_sub(before.repaired));

@@ -111,7 +111,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     let violations = violations(&groups);
     violations.iter().take(MAX_REASONS).for_each(|(_, reason)| session.warn(reason));
     if violations.len() > MAX_REASONS {
-        session.warn(format_args!("{} groups have failed the check in total", violations.len()));
+        session.warn(format_args!("{} groups failed the lag check in total", violations.len()));
     }
     if groups.is_empty() && limits.is_none() && !session.quiet() {
         session.warn(if options.has("topic") { "no group reads this topic" } else { "there are no groups" });

@@ -94,7 +94,7 @@ async fn partitions(
     let no_partition = |topic: &str, partition: i32, count: i32| {
         Failure::new(format!("topic '{topic}' has no partition {partition}"))
             .with_code(ErrorCode::UnknownTopicOrPartition)
-            .advise(format!("the last one is {}", count - 1))
+            .advise(format!("the last partition is {}", count - 1))
     };
     let mut wanted = BTreeMap::new();
     let mut missing_topics = BTreeSet::new();

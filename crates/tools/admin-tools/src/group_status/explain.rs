@@ -169,7 +169,7 @@ impl GroupStatus {
         let name = &self.name;
         let subject = match self.last_commit_age_ms().filter(|_| self.runs_without_members()) {
             Some(ms) => format!("group '{name}' has no members, but is committing offsets (last {} ago)", duration_text(ms)),
-            None => format!("group '{name}' got its offsets without members"),
+            None => format!("group '{name}' has offsets that were committed without joining it"),
         };
         let effect = "an application that stores its own offsets, such as Flink, ignores a reset unless it restarts without its checkpoint";
         self.commits_without_members().then(|| format!("{subject}; {effect}"))

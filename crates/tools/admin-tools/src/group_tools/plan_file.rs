@@ -74,7 +74,7 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
         let offset = offset.parse::<i64>().ok().filter(|it| *it >= 0).ok_or_else(|| malformed(format!("'{offset}' is not an offset")))?;
         if plan.entry(group.to_owned()).or_default().insert(partition.clone(), offset).is_some_and(|earlier| earlier != offset) {
             let failure = Failure::new(format!("{path}, line {}: a second offset for {}", at + 1, excerpt(partition.to_string())));
-            return Err(failure.advise("keep the one that you mean"));
+            return Err(failure.advise("remove the duplicate row"));
         }
     }
     Ok(plan)
@@ -106,7 +106,7 @@ impl Columns {
             match best.as_deref() {
                 None => Ok(None),
                 Some([only]) => Ok(Some(*only)),
-                Some(_) => Err(format!("several columns could be the {word}; call one of them {}", word.to_uppercase())),
+                Some(_) => Err(format!("several columns could be the {word}; name one of them {}", word.to_uppercase())),
             }
         };
         let (group, topic) = (find("group")?, find("topic")?);
@@ -128,7 +128,7 @@ impl Columns {
         if count == expected && fields.len() >= needed {
             return Ok(());
         }
-        let advice = if count.min(expected) < 3 { "" } else { " (a number must not have a separator of thousands)" };
+        let advice = if count.min(expected) < 3 { "" } else { " (numbers must not contain thousands separators)" };
         Err(match fields.len() {
             2 if needed == 3 && self.offset == 2 => "the offset is missing".to_owned(),
             _ if count == expected => "a value is missing".to_owned(),

@@ -92,7 +92,7 @@ impl OldOffsets {
             return;
         }
         if let added @ 1.. = new.values().map(BTreeMap::len).sum::<usize>() - moves.len() {
-            session.warn(format_args!("{} had no offset before, and an undo keeps the new one there", counted(added, "partition")));
+            session.warn(format_args!("{} had no previous offset, so an undo keeps the new offset", counted(added, "partition")));
         }
         match self.undo_command(session, options) {
             Ok(command) => session.warn(format_args!("to undo it, run: {command}")),

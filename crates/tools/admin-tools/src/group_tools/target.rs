@@ -263,7 +263,7 @@ async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<Topic
         if session.compat() {
             writeln!(session.out, "\nWarn: {text}")?;
         } else {
-            session.warn(format_args!("{partition} has no record since then; resetting it to its end"));
+            session.warn(format_args!("{partition} has no record at or after that time; resetting it to its end"));
         }
     }
     let mut offsets: NewOffsets = found.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect_map();

@@ -59,7 +59,7 @@ fn directory_id(directory: &str) -> Result<Uuid, Failure> {
         Some(Err(reason)) => return Err(Failure::new(format!("Unable to read meta.properties from {directory}: {reason}"))),
         None => {
             let failure = Failure::new(format!("Unable to read meta.properties from {directory}"));
-            return Err(failure.advise("run this where the controller runs, once its directory is formatted"));
+            return Err(failure.advise("run this command on the controller's host, after formatting its directory"));
         }
     };
     meta.directory_id.ok_or_else(|| Failure::new(format!("No directory id found in {directory}")))
@@ -224,7 +224,7 @@ async fn confirm_removal(session: &mut Session, admin: &Admin, id: i32, director
     if !options.has("force") {
         let others: Vec<&QuorumReplica> = voters.iter().filter(|voter| voter.replica_id != id).collect();
         if others.is_empty() {
-            return Err(Failure::new(format!("controller {id} is the only voter")).advise("add another one first").into());
+            return Err(Failure::new(format!("controller {id} is the only voter")).advise("add another voter first").into());
         }
         majority::require(session, admin, &quorum, &others, &format!("removing controller {id}")).await?;
     }

@@ -101,7 +101,7 @@ pub(crate) fn check_source(placement: &Placement) -> Result<(), Failure> {
         return Ok(());
     }
     let failure = Failure::new(format!("{} has no leader, so its records cannot be copied", placement.partition));
-    Err(failure.advise(format!("start a broker that has them ({}), or delete the topic", ids(&placement.replicas))))
+    Err(failure.advise(format!("start a broker that has a replica ({}), or delete the topic", ids(&placement.replicas))))
 }
 
 /// Returns an error if only the replicas that a move adds are in sync. With unclean elections the

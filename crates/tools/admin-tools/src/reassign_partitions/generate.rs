@@ -94,7 +94,7 @@ impl Request {
                 let found = of_topic(&name);
                 if let Some(missing) = partitions.first_missing(found.len() as i32) {
                     let failure = Failure::new(format!("topic '{name}' has no partition {missing}"));
-                    return Err(failure.advise(format!("the last one is {}", found.len() - 1)).into());
+                    return Err(failure.advise(format!("the last partition is {}", found.len() - 1)).into());
                 }
                 chosen.extend(found.into_iter().filter(|(partition, _)| partitions.contains(partition.partition)));
             }

@@ -44,7 +44,7 @@ impl Daemon {
     /// Execs the server, or with `-daemon` starts it in the background. `arguments` follow its
     /// subcommand, and `tool` is the name of the calling tool.
     pub(super) fn start(&self, session: &mut Session, tool: &str, options: &Options, arguments: Vec<&str>) -> anyhow::Result<Exit> {
-        let program = ottla_wire::internal::process::program().context("cannot find this program")?;
+        let program = ottla_wire::internal::process::program().context("cannot find the current executable")?;
         let (mut words, mark) = ([vec![self.command], arguments].concat(), ServerMarker::default());
         let class = java_class::class_args(tool, options.stray().first().map(String::as_str));
         if options.has("daemon") {

@@ -70,7 +70,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         node_id: property(["node.id", "broker.id"]).to_owned(),
         roles: roles.split(',').map(|role| role.trim().to_owned()).collect(),
     };
-    let program = ottla_wire::internal::process::program().context("cannot find this program")?;
+    let program = ottla_wire::internal::process::program().context("cannot find the current executable")?;
     let mut words = vec!["serve", "--config", file.as_str()];
     words.extend(overrides.iter().flat_map(|text| ["--override", *text]));
     let class = java_class::class_args(TOOL.name, Some(file.as_str()));

@@ -41,7 +41,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let signal = SIGNALS.iter().find(|(known, signal)| *known == name || signal.as_raw().to_string() == name);
     let Some((_, signal)) = signal else {
         let known = args::listed(SIGNALS.iter().map(|(name, _)| *name), "or");
-        return Err(Usage(format!("SIGNAL is '{name}'; it takes {known}")).into());
+        return Err(Usage(format!("SIGNAL is '{name}'; valid values are {known}")).into());
     };
     let is_meant = |mark: &ServerMarker| match (node_id, role) {
         (Some(id), _) => mark.node_id == id,

@@ -52,7 +52,7 @@ pub(super) async fn new_offsets(
             let plan = plan.get(application).cloned().unwrap_or_default();
             if let Some(missing) = partitions.iter().find(|partition| !plan.contains_key(partition)) {
                 return Err(Failure::new(format!("the file has no offset for {missing}"))
-                    .advise("it must have one for each partition")
+                    .advise("the file must have an offset for each partition")
                     .into());
             }
             if let Some(foreign) = plan.keys().find(|partition| !partitions.contains(partition)) {

@@ -37,7 +37,7 @@ impl AckPattern {
         };
         let types: Vec<NamedType> = text.trim_end_matches(',').split(',').map(named).collect::<Result<_, _>>()?;
         if types.iter().all(|(_, kind)| *kind == AcknowledgeType::Renew) {
-            return Err(Usage::new("--ack-pattern needs a type besides renew, or no record would ever be finished"));
+            return Err(Usage::new("--ack-pattern needs a type besides renew, or records would be renewed forever"));
         }
         Ok(AckPattern { types, open: Mutex::default() })
     }

@@ -166,7 +166,7 @@ fn of_files(options: &Options, dir: &Path, names: &[String]) -> anyhow::Result<V
         let mut origin = Origin::of_file(options, &path)?;
         if origin.description.topic != *name {
             let failure = Failure::new(format!("{} is a copy of topic '{}'", path.display(), origin.description.topic));
-            return Err(failure.advise("name it after its topic, or move it away and use --from-file").into());
+            return Err(failure.advise("rename the file after its topic, or move it elsewhere and use --from-file").into());
         }
         origin.choose_groups(options, true);
         origins.push(origin);

@@ -17,65 +17,65 @@ use super::selection::Selection;
 pub(crate) fn command() -> Command {
     let command = args::command("copy", "Copy a topic to another topic, cluster or file, or a group's offsets")
         .args([
-            Arg::new("source").value_name("TOPIC").help("The topic to copy, or several with commas. With --from-file: the topic to fill"),
-            Arg::new("target").value_name("NEW_TOPIC").help("The name of the copy [default: the same, in another cluster]"),
+            Arg::new("source").value_name("TOPIC").help("Source topic, or a comma-separated list. With --from-file: the target topic"),
+            Arg::new("target").value_name("NEW_TOPIC").help("Target topic [default: the same name, in another cluster]"),
             file("to-file", "Copy the topic into this file"),
-            file("from-file", "Copy from a file that --to-file has written"),
-            flag("dry-run", "Only show the plan"),
+            file("from-file", "Copy from a file written by --to-file"),
+            flag("dry-run", "Show the plan without copying"),
         ])
         .args(connection_args())
-        .next_help_heading("Several topics")
+        .next_help_heading("Multiple topics")
         .args([
-            value("include", "REGEX", "Copy all topics whose whole name matches, in place of TOPIC"),
-            value("exclude", "REGEX", "Leave out the topics whose whole name matches"),
-            value("to-dir", "DIR", "Copy each topic into the file TOPIC.ottla of this folder").value_hint(ValueHint::DirPath),
-            value("from-dir", "DIR", "Copy from a folder that --to-dir has filled [default: all its topics]")
+            value("include", "REGEX", "Copy all topics whose full name matches, instead of TOPIC"),
+            value("exclude", "REGEX", "Skip topics whose full name matches"),
+            value("to-dir", "DIR", "Copy each topic to DIR/TOPIC.ottla").value_hint(ValueHint::DirPath),
+            value("from-dir", "DIR", "Copy from a directory written by --to-dir [default: all its topics]")
                 .value_hint(ValueHint::DirPath),
         ])
-        .next_help_heading("A range of time")
+        .next_help_heading("Time range")
         .args([
-            value("from", "TIME", "Begin each partition at its first record of this time or later").long_help(
-                "Begin each partition at its first record of this time or later. A time is RFC 3339 (2026-01-31T08:30:00Z), a date \
-                 (UTC), milliseconds since 1970, some time ago (-2h, -7d) or now",
+            value("from", "TIME", "Start at the first record at or after this time").long_help(
+                "Start each partition at its first record at or after this time. Accepts RFC 3339 (2026-01-31T08:30:00Z), a date \
+                 (UTC), Unix milliseconds, a relative time (-2h, -7d) or now",
             ),
-            value("to", "TIME", "End each partition before its first record of this time or later"),
+            value("to", "TIME", "Stop before the first record at or after this time"),
         ])
-        .next_help_heading("Another cluster as the target")
+        .next_help_heading("Target cluster")
         .args([
-            value("to-profile", "NAME", "The cluster of this name (see 'ottla profile')"),
-            value("to-bootstrap-server", "HOST:PORT,...", "Its brokers").value_hint(ValueHint::Other),
-            file("to-command-config", "Properties file with its client settings"),
+            value("to-profile", "NAME", "Target cluster's profile. See 'ottla profile'"),
+            value("to-bootstrap-server", "HOST:PORT,...", "Brokers of the target cluster").value_hint(ValueHint::Other),
+            file("to-command-config", "Client properties file for the target cluster"),
             value("to-connect-to", "ADVERTISED=ACTUAL", "Like --connect-to, for the target cluster"),
         ])
-        .next_help_heading("A new topic")
+        .next_help_heading("New topic")
         .args([
-            value("config", "NAME=VALUE", "A config in place of the source's; may be repeated"),
-            flag("no-configs", "Neither read nor copy the source's configs"),
-            value("replication-factor", "N", "Its number of replicas [default: the source's, or the cluster's if more]"),
+            value("config", "NAME=VALUE", "Override a topic config. May be repeated"),
+            flag("no-configs", "Do not read or copy the source's configs"),
+            value("replication-factor", "N", "Replicas per partition [default: the source's, or the cluster's default if higher]"),
         ])
         .next_help_heading("Groups")
         .args([
             value("group", "GROUP", "Translate only this group's offsets; may be repeated"),
             flag("all-groups", "Translate the offsets of all groups [default, except within a cluster and after --append]"),
-            flag("no-groups", "Translate no offsets"),
-            value("from-group", "GROUP", "Copy no records, but this group's offsets (with TOPIC: only that topic's)"),
-            value("to-group", "GROUP", "The group that gets them"),
+            flag("no-groups", "Do not translate group offsets"),
+            value("from-group", "GROUP", "Copy this group's offsets instead of records. TOPIC limits it to one topic"),
+            value("to-group", "GROUP", "Target group for --from-group"),
         ])
-        .next_help_heading("What is refused otherwise")
+        .next_help_heading("Safety overrides")
         .args([
-            flag("append", "Add to a topic that has other records"),
-            flag("overwrite", "Replace the file, whatever it holds"),
+            flag("append", "Append to a topic that has other records"),
+            flag("overwrite", "Overwrite an existing file"),
             flag("overwrite-offsets", "Replace offsets that a group has in the target"),
             flag("allow-cleanup", "Copy records that the target's retention or compaction will remove"),
-            flag("allow-gaps", "Go on although the source has deleted records that were not copied yet"),
+            flag("allow-gaps", "Continue even if the source deleted records before they were copied"),
         ])
         .arg(
-            value("journal-dir", "DIR", "Where a copy into a topic notes its progress [default: ~/.local/state/ottla/copy]")
+            value("journal-dir", "DIR", "Directory for the progress of copies into topics [default: ~/.local/state/ottla/copy]")
                 .value_hint(ValueHint::DirPath)
                 .help_heading("General"),
         )
         .after_help(
-            "After an interruption the same command goes on, and after success it copies what is new.\n\n\
+            "Run the same command again to resume an interrupted copy, or to copy new records.\n\n\
              Examples:\n  \
              ottla copy orders orders-test\n  \
              ottla copy orders --profile prod --to-profile staging --dry-run\n  \
@@ -112,7 +112,7 @@ fn check_name(name: &str) -> Result<(), Usage> {
     };
     topic_name::validate(name).map_err(|why| Usage(format!("{}{hint}", why.trim_end_matches('.'))))?;
     if topic_name::is_internal(name) {
-        return Err(Usage(format!("'{name}' belongs to the brokers, and cannot be copied from or to")));
+        return Err(Usage(format!("'{name}' is an internal topic, and cannot be copied from or to")));
     }
     Ok(())
 }
@@ -182,7 +182,7 @@ impl Route {
             [_] if options.has("include") => return Err(Usage::new("TOPIC and --include cannot be used together")),
             [names] => names.split(',').collect(),
             [_, extra, ..] => {
-                return Err(Usage(format!("unexpected argument '{extra}'; several topics keep their names, and need commas")));
+                return Err(Usage(format!("unexpected argument '{extra}'; separate multiple topics with commas (they cannot be renamed)")));
             }
         };
         named.iter().try_for_each(|name| check_name(name))?;

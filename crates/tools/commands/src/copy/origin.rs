@@ -57,7 +57,7 @@ impl Origin {
         };
         if !options.has("no-configs") {
             let entries =
-                side.configs(name).await.map_err(|error| Failure::new(one_line(&error)).advise("add --no-configs to copy without them"))?;
+                side.configs(name).await.map_err(|error| Failure::new(one_line(&error)).advise("add --no-configs to copy without the topic's configs"))?;
             configs::describe(&entries, &mut description);
         }
         // Read group offsets first, so that none is beyond the end of the copy.

@@ -97,7 +97,7 @@ impl Selection {
                 && (self.named.is_empty() || self.named.contains(topic))
                 && self.has(topic)?
             {
-                session.warn(format_args!("{name} is left out, because the copy that writes it has not finished"));
+                session.warn(format_args!("skipping {name}, because the copy that writes it has not finished"));
             }
         }
         self.among(all, &dir.display().to_string())

@@ -40,8 +40,8 @@ impl PlannedTopic {
     ) -> anyhow::Result<PlannedTopic> {
         let refused = || format!("cannot create topic '{name}'");
         let values = |created: CreatedTopic| {
-            let unknown = Failure::new(format!("the cluster does not say which configs topic '{name}' would have"));
-            let unknown = unknown.advise("that needs Kafka 2.4, and permission to describe its configs");
+            let unknown = Failure::new(format!("the cluster did not return the configs that topic '{name}' would have"));
+            let unknown = unknown.advise("this requires Kafka 2.4, and permission to describe the topic's configs");
             created.configs.as_deref().map(ottla_admin_tools::config_values::values).filter(|values| !values.is_empty()).ok_or(unknown)
         };
         let num_partitions = Some(source.partitions.len().try_into()?);
@@ -66,7 +66,7 @@ impl PlannedTopic {
         let name = self.topic.name.clone();
         let id = match request(side, &self.topic, false).await {
             Err(error) if error.is(ErrorCode::TopicAlreadyExists) => {
-                return Err(Failure::new(format!("topic '{name}' was created meanwhile")).advise("run this again for a new plan").into());
+                return Err(Failure::new(format!("topic '{name}' was created after the copy was planned")).advise("run the command again to make a new plan").into());
             }
             created => created.with_context(|| format!("cannot create topic '{name}'"))?.topic_id,
         };

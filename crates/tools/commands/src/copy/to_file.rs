@@ -20,7 +20,7 @@ pub(super) fn prepare(options: &Options, origin: &Origin, path: &Path) -> anyhow
     let begins_later =
         |(partition, extent): (i32, &Extent)| Some((partition, sink.start(partition).filter(|start| *start > extent.start)?));
     if let Some((partition, start)) = (0..).zip(&origin.description.partitions).find_map(begins_later) {
-        let text = format!("{} begins partition {partition} at offset {start}, and cannot get earlier records", path.display());
+        let text = format!("{} begins partition {partition} at offset {start}, and earlier records cannot be added", path.display());
         return Err(Failure::new(text).advise("use the --from that created the file, or another file name").into());
     }
     let state = match (path.exists(), options.has("overwrite")) {

@@ -22,7 +22,7 @@ pub(super) async fn copy(
 ) -> anyhow::Result<Exit> {
     let offsets = other_group::offsets(session, options, &side.admin, source, topic.as_slice()).await?;
     if let Some(reason) = groups::active(&side.admin, &[target.to_owned()]).await.remove(target) {
-        return Err(Failure::new(format!("group '{target}' cannot get offsets: {reason}")).into());
+        return Err(Failure::new(format!("cannot set the offsets of group '{target}': {reason}")).into());
     }
     let before = all_offsets(&side.admin, target).await?;
     let rows: Vec<_> =
@@ -31,7 +31,7 @@ pub(super) async fn copy(
     if let Some((partition, ..)) = rows.iter().find(|(_, old, new)| old.is_some_and(|old| old != *new))
         && !options.has("overwrite-offsets")
     {
-        let failure = Failure::new(format!("group '{target}' has an offset of its own for {partition}"));
+        let failure = Failure::new(format!("group '{target}' already has an offset for {partition}"));
         return Err(failure.advise("add --overwrite-offsets to replace it, and --dry-run to compare first").into());
     }
     if session.format() != Format::Json {
@@ -47,7 +47,7 @@ pub(super) async fn copy(
             return Ok(Exit::FAILURE);
         }
         let set = groups::set(&side.admin, target, &offsets).await;
-        set.map_err(|reason| Failure::new(format!("group '{target}' cannot get offsets: {reason}")))?;
+        set.map_err(|reason| Failure::new(format!("cannot set the offsets of group '{target}': {reason}")))?;
     }
     if session.format() == Format::Json {
         let rows =

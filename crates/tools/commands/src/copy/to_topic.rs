@@ -44,7 +44,7 @@ fn journal_dir(session: &Session, options: &Options) -> anyhow::Result<PathBuf> 
     let dir = options.value("journal-dir")?.map(PathBuf::from);
     let dir = dir.or_else(|| Some(variable("XDG_STATE_HOME")?.join("ottla/copy")));
     let dir = dir.or_else(|| Some(variable("HOME")?.join(".local/state/ottla/copy")));
-    Ok(dir.ok_or_else(|| Failure::new("there is no folder for the copy's journal").advise("add --journal-dir DIR"))?)
+    Ok(dir.ok_or_else(|| Failure::new("cannot determine a directory for the copy's journal").advise("add --journal-dir DIR"))?)
 }
 
 /// Returns the journal's path. It contains both topic ids, so a recreated topic has no journal.
@@ -66,7 +66,7 @@ fn unverified_warning(records: i64) -> Option<String> {
 /// goes forward. Returns warnings for what the user accepts. `values` are the target's configs.
 async fn check_behind(options: &Options, origin: &Origin, sink: &TopicSink, values: &Configs) -> anyhow::Result<Vec<String>> {
     let (name, mut warnings) = (&sink.topic.name, Vec::new());
-    let refused = |text: String, flag: &str| Failure::new(text).advise(format!("name a new topic, or add {flag} to go on without them"));
+    let refused = |text: String, flag: &str| Failure::new(text).advise(format!("name a new topic, or add {flag} to continue without those records"));
     if let Some((partition, offsets)) = sink.passed_over(&origin.description) {
         let (first, last) = (offsets.start, offsets.end - 1);
         let text = format!("topic '{name}' lacks offsets {first} to {last} of partition {partition}, and its copy is already past them");
@@ -104,7 +104,7 @@ impl Target {
         let (has, needs) = (topic.partitions as usize, source.partitions.len());
         if has != needs {
             let advice = match has < needs {
-                true => format!("add some with 'kafka-topics --alter --topic {name} --partitions {needs}', or name a new topic"),
+                true => format!("add partitions with 'kafka-topics --alter --topic {name} --partitions {needs}', or name a new topic"),
                 false => "name a new topic, because a key must stay in its partition".to_owned(),
             };
             return Err(Failure::new(format!("topic '{name}' has {}, and the source {needs}", counted(has, "partition")))
@@ -116,7 +116,7 @@ impl Target {
         let journal = Journal::open(&journal_path(dir, source, &found))?;
         let is_changed = |name: &String| journal.as_ref().is_some_and(|journal| journal.notes().changed_configs.contains_key(name));
         if let Some((config, _)) = given.iter().find(|(name, value)| values.get(*name) != Some(value) && !is_changed(name)) {
-            return Err(Failure::new(format!("topic '{name}' exists, with another {config}"))
+            return Err(Failure::new(format!("topic '{name}' already exists with a different {config}"))
                 .advise("change it with kafka-configs")
                 .into());
         }
@@ -178,7 +178,7 @@ impl Target {
         plan.groups = origin.description.groups.clone();
         plan.skipped = groups::skipped(&side.admin, name, &plan.groups, &notes, options.has("overwrite-offsets")).await?;
         if let Some((group, reason)) = plan.skipped.first_key_value().filter(|_| options.has("group")) {
-            return Err(Failure::new(format!("group '{group}' cannot get offsets: {reason}")).into());
+            return Err(Failure::new(format!("cannot set the offsets of group '{group}': {reason}")).into());
         }
         plan.groups.retain(|group, _| !plan.skipped.contains_key(group));
         if self.is_mixed(options) && !plan.groups.is_empty() {
@@ -297,7 +297,7 @@ pub(super) async fn copy(
     let changed = &sink.journal.notes().changed_configs;
     if !matches!(ran, Ok(Ok(_))) && !changed.is_empty() {
         // Keep the temporary configs, because an in-flight request still needs them.
-        session.warn(format_args!("topic '{name}' gets its own {} back when the copy is complete", listed(changed.keys(), "and")));
+        session.warn(format_args!("topic '{name}' will have its original {} restored when the copy is complete", listed(changed.keys(), "and")));
     }
     let tally = match ran? {
         Ok(tally) => tally,
@@ -308,7 +308,7 @@ pub(super) async fn copy(
         groups::commit(&mut sink, &mut plan.groups, options.has("overwrite-offsets")).await
     };
     let (skipped, refused) = match signals.let_finish(running::LAST_ROUND, finishing).await {
-        Ok(finished) => finished.context("the records are copied; run the same command to finish")?,
+        Ok(finished) => finished.context("all records were copied, but restoring configs or committing group offsets failed; run the same command to finish")?,
         Err(exit) => {
             session.warn("stopped after the last record; run the same command to finish");
             return Ok(Outcome::Interrupted(exit));
@@ -323,7 +323,7 @@ pub(super) async fn copy(
     let exit = if skipped.is_empty() && refused.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
     plan.skipped.extend(skipped.into_iter().chain(refused));
     for (group, reason) in &plan.skipped {
-        session.warn(format_args!("group '{group}' got no offsets: {reason}"));
+        session.warn(format_args!("the offsets of group '{group}' were not copied: {reason}"));
     }
     Ok(Outcome::Copied(tally, exit))
 }

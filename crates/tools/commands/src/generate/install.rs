@@ -45,7 +45,7 @@ pub(crate) fn run(session: &mut Session, words: &[OsString], own: &[OwnCommand])
 
 /// `man` searches `../share/man` of every directory on the `PATH`, so this needs no configuration.
 fn default_root() -> anyhow::Result<PathBuf> {
-    let program = ottla_wire::internal::process::program().context("cannot find this program")?;
+    let program = ottla_wire::internal::process::program().context("cannot find the current executable")?;
     Ok(program.ancestors().nth(2).unwrap_or(Path::new("/")).join("share/man"))
 }
 

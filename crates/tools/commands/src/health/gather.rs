@@ -52,7 +52,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     };
     cluster.close();
     if cluster.is_of_controllers() {
-        return Err(Failure::new("controllers do not describe partitions").advise("give brokers with --bootstrap-server").into());
+        return Err(Failure::new("controllers do not describe partitions").advise("specify brokers with --bootstrap-server").into());
     }
     let options = ConnectionOptions { setup_timeout: limit, request_timeout: limit, ..ConnectionOptions::new(config, CLIENT_ID) };
     let route = |host: &str, port: i32| Route {

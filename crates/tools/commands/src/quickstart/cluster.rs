@@ -94,7 +94,7 @@ fn explain(session: &mut Session, about: &str, typed: &str) -> anyhow::Result<()
 /// Kills the process whose ID is in a file.
 fn kill(id_file: &Path) -> anyhow::Result<()> {
     let id = std::fs::read_to_string(id_file).with_context(|| format!("cannot read {}", id_file.display()))?;
-    let id = id.trim().parse().ok().and_then(rustix::process::Pid::from_raw).context("a process has an ID")?;
+    let id = id.trim().parse().ok().and_then(rustix::process::Pid::from_raw).context("invalid process ID")?;
     Ok(rustix::process::kill_process(id, rustix::process::Signal::KILL)?)
 }
 

@@ -257,7 +257,7 @@ impl Broker {
             .process_group(0)
             .spawn()
             .context("cannot start ottla serve")?;
-        let stdout = process.stdout.take().context("the broker's output is piped")?;
+        let stdout = process.stdout.take().context("cannot capture the broker's output")?;
         let mut broker = Broker { process, output_lines: BufReader::new(stdout), address: String::new(), data: PathBuf::new() };
         let mut line = String::new();
         broker.output_lines.read_line(&mut line)?;
@@ -279,7 +279,7 @@ impl Broker {
 
     /// Stops the broker cleanly, so that it removes its data.
     fn stop(mut self) -> anyhow::Result<()> {
-        let id = i32::try_from(self.process.id()).ok().and_then(rustix::process::Pid::from_raw).context("a process has an id")?;
+        let id = i32::try_from(self.process.id()).ok().and_then(rustix::process::Pid::from_raw).context("invalid process ID")?;
         rustix::process::kill_process(id, rustix::process::Signal::TERM)?;
         self.process.wait()?;
         Ok(())

@@ -131,13 +131,13 @@ async fn check(store: &Store, plan: &Plan, request: &Request, target: &Target) -
     if has_other_brokers || (request.keeps_expired && !plan.keeps_expired) || request.of_cluster.as_ref().is_some_and(|asked| asked != old)
     {
         let failure = Failure::new(format!(
-            "the restore as {} has begun from the cluster {old}, with the brokers {brokers}{retention}",
+            "the restore as {} was started from the cluster {old}, with the brokers {brokers}{retention}",
             plan.cluster_id
         ));
         return Err(failure.advise(format!("use the same settings, or start over with a new --cluster-id and --of-cluster {old}")).into());
     }
     if let Some(topic) = request.added_topics.iter().find(|topic| !plan.added_topics.contains(topic)) {
-        let failure = Failure::new(format!("the restore as {} has begun without that --add-topic {}", plan.cluster_id, topic.id));
+        let failure = Failure::new(format!("the restore as {} was started without that --add-topic {}", plan.cluster_id, topic.id));
         return Err(failure.advise(format!("use the same settings, or start over with a new --cluster-id and --of-cluster {old}")).into());
     }
     if let Some(node) = target.nodes.iter().find(|node| node.is_broker != plan.brokers.contains(&node.id)) {

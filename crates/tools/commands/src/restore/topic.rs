@@ -113,7 +113,7 @@ async fn prepare(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan, new: &Ne
             let request = AlterReplicaLogDirsRequest { unknown_tagged_fields: request.to_fields(), ..Default::default() };
             let Some(progress) = Progress::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) else {
                 let advice = "this requires Alter on the cluster, and all brokers must run ottla with backups enabled";
-                return Err(Failure::new(format!("broker {id} has refused to restore the topic")).advise(advice).into());
+                return Err(Failure::new(format!("broker {id} rejected the request to restore the topic")).advise(advice).into());
             };
             if let Some(reason) = progress.failure {
                 return Err(Failure::new(format!("broker {id} cannot restore {}: {reason}", topic.name)).into());

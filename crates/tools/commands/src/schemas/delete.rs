@@ -128,7 +128,7 @@ async fn examine(registry: &Registry, subject: &str, number: i32, permanent: boo
         let usages = offered(registry.usages(referrer, Some(subject), false).await)?.unwrap_or_default();
         if let Some((other, its_number)) = usages.iter().find(|(other, _)| !(with_subject && *other == own)) {
             let failure = Failure::new(format!("version {its_number} of '{other}' refers to version {number} of '{subject}'"));
-            return Err(failure.advise("delete that one first").into());
+            return Err(failure.advise("delete the referencing version first").into());
         }
     }
     let usages = match id.filter(|_| permanent) {

@@ -39,7 +39,7 @@ impl Kind {
     ) -> Result<(), FormatError> {
         let Some(key) = key else { return Ok(()) };
         let unreadable = |reason: String| FormatError::new(format!("Could not read record at offset {offset} due to: {reason}"));
-        let (number, key) = split(key).ok_or_else(|| unreadable("the key has no type".to_owned()))?;
+        let (number, key) = split(key).ok_or_else(|| unreadable("the record key has no type prefix".to_owned()))?;
         let Some(record_type) = self.record_type(number) else { return Ok(()) };
         let key = json!({"type": number, "data": (record_type.key)(key).map_err(|error| unreadable(error.to_string()))?});
         let value = match value {

@@ -129,7 +129,7 @@ impl Formatter {
         let parts = template::parse(template).map_err(|reason| Usage(format!("--format: {reason}")))?;
         let of_columns = |key: &str| key.starts_with("print.") || matches!(key, "key.separator" | "line.separator");
         if let Some(key) = properties.keys().find(|key| of_columns(key)) {
-            return Err(Usage(format!("{key} cannot be used with --format, which says what is printed")).into());
+            return Err(Usage(format!("{key} cannot be used with --format, which defines the output")).into());
         }
         let null_header = properties.get("null.literal").map_or(template::NULL_HEADER, String::as_str).as_bytes().to_vec();
         properties.entry("null.literal".to_owned()).or_default();
@@ -304,7 +304,7 @@ mod tests {
         assert_eq!(text("%t [%p] %o %T: %k(%K)=%s(%S) %h\\n", &[]), Ok("t [2] 7 1700000000000: k(1)=(-1) a=x,b=NULL\n".into()));
         assert_eq!(text("%s %h", &["null.literal=NULL", "headers.separator=;"]), Ok("NULL a=x;b=NULL".into()));
         assert_eq!(text("%T", &["timestamp.format=utc"]), Ok("2023-11-14T22:13:20.000Z".into()));
-        assert_eq!(text("%s", &["print.key=true"]), Err("print.key cannot be used with --format, which says what is printed".into()));
+        assert_eq!(text("%s", &["print.key=true"]), Err("print.key cannot be used with --format, which defines the output".into()));
         assert!(text("%x", &[]).unwrap_err().starts_with("--format: unknown token %x"));
     }
 

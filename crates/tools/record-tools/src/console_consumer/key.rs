@@ -34,7 +34,7 @@ pub(crate) struct Key {
 impl Key {
     pub(crate) fn new(text: &str, deserializer: Option<Deserializer>) -> Result<Key, Usage> {
         let deserializer = deserializer.unwrap_or(Deserializer::String);
-        let wrong = || Usage(format!("--key '{text}' is not something that {} prints", deserializer.name()));
+        let wrong = || Usage(format!("--key '{text}' is not a valid value for {}", deserializer.name()));
         Ok(Key {
             text: text.to_owned(),
             bytes: deserializer.bytes_of(text).ok_or_else(wrong)?,

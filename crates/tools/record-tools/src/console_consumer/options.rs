@@ -186,7 +186,7 @@ impl Request {
         if listed.is_some() || range.is_some() {
             if listed.is_some() && matches!(source, Source::Include(_)) {
                 let kafkas = "The topic is required when partition is specified.";
-                return Err(options.mistake(kafkas, "--partition needs --topic: it is a partition of one topic").into());
+                return Err(options.mistake(kafkas, "--partition needs --topic").into());
             }
             if options.has("from-beginning") && offset_is_start {
                 let kafkas = "Options from-beginning and offset cannot be specified together.";

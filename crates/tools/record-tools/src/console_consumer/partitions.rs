@@ -80,7 +80,7 @@ impl Finder {
                 for topic in topics {
                     topic_name::validate(topic).map_err(|reason| match topic.split([',', ' ', '|']).collect::<Vec<_>>() {
                         topics if topics.len() > 1 && topics.iter().all(|topic| topic_name::validate(topic).is_ok()) => {
-                            Failure::new(format!("'{topic}' is not the name of a topic"))
+                            Failure::new(format!("'{topic}' is not a valid topic name"))
                                 .advise(format!("for several write {}", topics.join(",")))
                         }
                         _ => Failure::new(reason).with_code(ErrorCode::InvalidTopicException),

@@ -140,7 +140,7 @@ impl<'a> Printer<'a> {
         }
         if record.value.is_none() && !std::mem::replace(&mut self.warned_of_tombstones, true) {
             self.progress.hide();
-            session.warn("a deletion is printed like an empty value; --formatter-property null.literal=NULL tells them apart");
+            session.warn("a tombstone is printed like an empty value; --formatter-property null.literal=NULL tells them apart");
         }
         let stays_bytes = |value| self.decoding.as_ref().is_none_or(|decoding| decoding.treats_as_long(value));
         if self.hints_at_schemas && record.value.is_some_and(|value| readable::may_have_schema_id(value) && stays_bytes(value)) {

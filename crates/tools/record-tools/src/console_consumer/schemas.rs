@@ -178,7 +178,7 @@ impl Settings {
             Ok(found) => Ok(found.map(|registry| (registry, false))),
             // Topics without schemas must stay readable with these properties.
             Err(error) => {
-                session.warn(format_args!("the schema registry cannot be used, so it decodes no records: {}", one_line(&error)));
+                session.warn(format_args!("the schema registry cannot be used, so records are not decoded with it: {}", one_line(&error)));
                 Ok(None)
             }
         }

@@ -57,7 +57,7 @@ impl Search {
         let selection = |text| Query::selection(text).map_err(|reason| Usage(format!("--select: {reason}")));
         let key_text = options.value("key")?.filter(|_| key::as_abbreviation(options, compat).is_none());
         if options.has("all-partitions") && key_text.is_none() {
-            return Err(Usage::new("--all-partitions is for --key; without it, all partitions are read anyway"));
+            return Err(Usage::new("--all-partitions requires --key; all partitions are read by default"));
         }
         options.conflict("all-partitions", &["partition"])?;
         if options.has("raw-output") && !options.has("select") {

@@ -94,7 +94,7 @@ impl<'a> Destination<'a> {
             count = partition + 1;
             self.add_partitions(topic, count).await?;
             if !session.quiet() {
-                session.warn(format_args!("new topic '{topic}' has {count} partitions now, because its records name them"));
+                session.warn(format_args!("new topic '{topic}' has {count} partitions now, to match the input records"));
             }
         }
         self.known = Some((topic.to_owned(), count));
@@ -182,7 +182,7 @@ impl<'a> Destination<'a> {
         self.created.insert(topic.to_owned());
         if let Some(original) = asked.original.filter(|original| *original != topic) {
             let copied = topic_configs::copy(&self.admin(), original, topic).await.map_err(|error| {
-                Failure::new(format!("new topic '{topic}' cannot get the configs of '{original}': {error}"))
+                Failure::new(format!("failed to copy the configs of '{original}' to new topic '{topic}': {error}"))
                     .advise("set them with kafka-configs, then send the records again")
             })?;
             if !copied.is_empty() && !session.quiet() {
@@ -192,7 +192,7 @@ impl<'a> Destination<'a> {
         if let Some(needed) = needed.filter(|needed| *needed > count) {
             self.add_partitions(topic, needed).await?;
             if !session.quiet() {
-                session.warn(format_args!("created topic '{topic}' with {needed} partitions, because its records name them"));
+                session.warn(format_args!("created topic '{topic}' with {needed} partitions, to match the input records"));
             }
             return Ok(needed);
         }

@@ -105,7 +105,7 @@ impl<'a> Encoding<'a> {
         if self.has_stored_key && !self.has_warned_of_stored_key && record.key.is_some_and(lacks_id) {
             self.has_warned_of_stored_key = true;
             session.warn(format_args!(
-                "line {line}: keys that were exported without a schema are sent as they are, although the topic's keys have a subject"
+                "line {line}: keys that were exported without a schema are sent as they are, although the topic has a key schema"
             ));
         }
     }
@@ -142,7 +142,7 @@ impl<'a> Encoding<'a> {
             }
             let mistake = |reason: String| {
                 let failure = Failure::new(format!("{}: the {} {reason}", place(), part.name()));
-                if is_found_key { failure.advise("the topic's keys have a subject; --plain-keys sends them as they are") } else { failure }
+                if is_found_key { failure.advise("the topic has a key schema; --plain-keys sends keys unencoded") } else { failure }
             };
             let text = std::str::from_utf8(bytes).map_err(|_| match mistake("is not UTF-8".to_owned()) {
                 failure if is_found_key => failure,
@@ -171,7 +171,7 @@ fn big_endian(text: &[u8], size: usize) -> Option<Vec<u8>> {
 }
 
 fn registry(schemas: &Schemas) -> Result<&Registry, Usage> {
-    schemas.registry.as_ref().ok_or_else(|| Usage::new("no schema registry is known; add --schema-registry URL, or name a schema file"))
+    schemas.registry.as_ref().ok_or_else(|| Usage::new("no schema registry is configured; add --schema-registry URL, or specify a schema file"))
 }
 
 /// Resolves the schema of either the key or the value.
@@ -233,10 +233,10 @@ impl SchemaResolver<'_> {
         let schema_type = schema.parsed.schema_type();
         if let Some(format) = self.schemas.format.filter(|format| *format != schema_type) {
             let failure = Failure::new(format!("the {} schema is of type {schema_type}, and not {format}", self.part.name()));
-            return Err(failure.advise("kafka-console-producer takes all types").into());
+            return Err(failure.advise("kafka-console-producer supports all schema types").into());
         }
         if self.choice.codec.message.is_some() && schema_type != SchemaType::Protobuf {
-            return Err(Usage(format!("the {} schema is of type {schema_type}, which has no messages", self.part.name())).into());
+            return Err(Usage(format!("the {} schema is of type {schema_type}, which has no message types", self.part.name())).into());
         }
         let encoder = Encoder::new(&*schema.parsed, &self.choice.codec)?;
         match found {
@@ -278,7 +278,7 @@ impl SchemaResolver<'_> {
         let other = found.subject.clone().unwrap_or_default();
         match registry(self.schemas)?.confine(&subject, found).await {
             Err(error) if error.is_not_found() => {
-                let failure = Failure::new(format!("for '{subject}' the registry takes schema {id} from '{other}' in another context"));
+                let failure = Failure::new(format!("for subject '{subject}', the registry resolves schema {id} to '{other}' in another context"));
                 Err(failure.advise(format!("use --{}-subject instead, or put that context into the URL", self.part.name())).into())
             }
             found => Ok(found?),
@@ -319,7 +319,7 @@ impl SchemaResolver<'_> {
         match (subject, self.topic) {
             (Some(subject), _) => Ok(subject.clone()),
             (None, None) if *strategy != SubjectNameStrategy::RecordName => {
-                Err(Usage(format!("without --topic, --{}-subject has to name the subject", self.part.name())).into())
+                Err(Usage(format!("--{}-subject is required without --topic", self.part.name())).into())
             }
             (None, topic) => Ok(subject_name(*strategy, topic.unwrap_or_default(), self.part, name)?),
         }

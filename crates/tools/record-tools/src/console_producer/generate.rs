@@ -204,7 +204,7 @@ impl Generated {
 
 fn generator(session: &mut Session, schema: &LocalSchema, unions: UnionEncoding) -> Result<Generator, Failure> {
     if schema.parsed.schema_type() == SchemaType::Protobuf {
-        let advice = "give the values one sample record: --generate --sample FILE --value-schema FILE, and the keys --generate-key FIELD";
+        let advice = "provide a sample value with --generate --sample FILE --value-schema FILE, and the key with --generate-key FIELD";
         return Err(Failure::new("cannot generate records from a Protobuf schema alone").advise(advice));
     }
     let generator = Generator::of_schema(&*schema.parsed, &schema.dependencies(), unions).map_err(cannot_generate)?;

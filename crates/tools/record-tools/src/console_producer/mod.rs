@@ -211,7 +211,7 @@ impl Outcomes {
         };
         if error.is(ErrorCode::MessageTooLarge) {
             let limit =
-                if why.contains("max.request.size") { "raise it with --command-property" } else { "raise the topic's max.message.bytes" };
+                if why.contains("max.request.size") { "raise the limit with --command-property" } else { "raise the topic's max.message.bytes" };
             why = format!("{}; {limit}", why.trim_end_matches('.'));
         }
         let place = request.place(*line);

@@ -198,14 +198,14 @@ impl Schemas {
             match properties.get("topic") {
                 Some(topic) => choices[0] = Some(SchemaChoice::of_topics_keys(topic, choices[1].as_ref(), shared)),
                 None if session.quiet() => {}
-                None => session.warn("without --topic, keys are sent as they are; --key-subject names their schema"),
+                None => session.warn("without --topic, keys are sent as they are; set their schema with --key-subject"),
             }
         }
         // The generator and the CSV reader write plain JSON, also in Confluent's tools.
         choices.iter_mut().flatten().for_each(|choice| choice.codec.plain_json |= model.is_some() || options.last("input") == Some("csv"));
         schema_options::refuse_unsupported(properties)?;
         if choices[1].is_none() && !deletes && schema_options::has_registry_flag(options) && !session.quiet() {
-            session.warn("only the keys have a schema, so the values are sent as they are; --value-subject names theirs");
+            session.warn("only the keys have a schema, so the values are sent as they are; set their schema with --value-subject");
         }
         let is_text = format.is_none() && (!is_json || options.has("key"));
         let has_typed_keys = is_text || choices[0].as_ref().is_some_and(|choice| choice.is_optional);

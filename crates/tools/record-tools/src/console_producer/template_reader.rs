@@ -48,7 +48,7 @@ impl TemplateReader {
                     None => reader.prefix = text,
                 },
                 Part::Field(field @ (Field::KeyLength | Field::ValueLength | Field::ValueLengthBytes)) => {
-                    return Err(mistake(format!("{} can only be printed; fields end where the text after them begins", field.token())));
+                    return Err(mistake(format!("{} can only be printed, not parsed; input fields end at the next separator", field.token())));
                 }
                 Part::Field(field) => {
                     if let Some(Step { field: before, until: None }) = reader.steps.last() {

@@ -319,13 +319,13 @@ fn sequence(header: &BatchHeader, record: &Record) -> i32 {
 /// Returns the name of a control record's type in Kafka, and the record's content.
 fn control(record: &Record) -> Result<(String, Value), Failure> {
     let failed = |reason: String| Failure::new(format!("the control record at offset {} cannot be read: {reason}", record.offset));
-    let key = record.key.as_ref().ok_or_else(|| failed("it has no key".to_owned()))?;
+    let key = record.key.as_ref().ok_or_else(|| failed("the record has no key".to_owned()))?;
     let id = ControlRecordType::parse_id(key).ok_or_else(|| failed("its key is too short, or of an unknown version".to_owned()))?;
     let Some(control_type) = ControlRecordType::from_id(id) else { return Ok(("UNKNOWN".to_owned(), id.into())) };
-    let value = record.value.clone().ok_or_else(|| failed("it has no value".to_owned()))?;
+    let value = record.value.clone().ok_or_else(|| failed("the record has no value".to_owned()))?;
     let data = match control_type {
         ControlRecordType::Abort | ControlRecordType::Commit => {
-            let epoch = ControlRecord::coordinator_epoch(&value).ok_or_else(|| failed("its value is too short".to_owned()))?;
+            let epoch = ControlRecord::coordinator_epoch(&value).ok_or_else(|| failed("the record value is too short".to_owned()))?;
             json!({"coordinatorEpoch": epoch})
         }
         ControlRecordType::LeaderChange => json_of::<LeaderChangeMessage>(value).map_err(failed)?,

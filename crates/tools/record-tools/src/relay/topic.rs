@@ -84,7 +84,7 @@ impl Topic {
             ApiError::check(topic.error_code, None).with_context(|| format!("topic '{}'", self.name))?;
             if !self.id.is_zero() && !topic.topic_id.is_zero() && topic.topic_id != self.id {
                 let failure = Failure::new(format!("topic '{}' was deleted and created again during the copy", self.name));
-                return Err(failure.advise("run this again for a new plan").into());
+                return Err(failure.advise("rerun the command to plan a new copy").into());
             }
         }
         Ok(())

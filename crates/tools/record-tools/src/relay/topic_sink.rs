@@ -349,9 +349,9 @@ impl TopicSink {
                     self.diverged.insert(partition, lane.position());
                     Retriable(format!("{place}: {error}")).into()
                 }
-                ErrorCode::InvalidTimestamp => advised("raise its message.timestamp.before.max.ms or message.timestamp.after.max.ms"),
+                ErrorCode::InvalidTimestamp => advised("raise the target's message.timestamp.before.max.ms or message.timestamp.after.max.ms"),
                 ErrorCode::MessageTooLarge => advised("raise its max.message.bytes"),
-                ErrorCode::InvalidRecord if is_of_schema => advised("turn its schema validation off for the copy"),
+                ErrorCode::InvalidRecord if is_of_schema => advised("disable the target's schema validation for the copy"),
                 ErrorCode::InvalidRecord => advised("if these records have no key, set its cleanup.policy to delete"),
                 _ => anyhow::Error::new(ClientError::from(error)).context(place),
             });

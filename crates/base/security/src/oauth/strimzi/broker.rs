@@ -112,7 +112,7 @@ fn names(options: &Options) -> Result<Vec<(String, String)>, SettingError> {
     for (claim, prefix) in [("username.claim", "username.prefix"), ("fallback.username.claim", "fallback.username.prefix")] {
         match options.text(claim) {
             Some(name) if name.starts_with('[') => {
-                return Err(options.error(claim, "is not supported with a path: name a claim at the top"));
+                return Err(options.error(claim, "is not supported with a path: use a top-level claim"));
             }
             Some(_) if names.is_empty() && claim != "username.claim" => return Err(options.error(claim, "needs oauth.username.claim")),
             Some(name) => names.push((name.to_owned(), options.raw(prefix).unwrap_or_default().to_owned())),

@@ -103,7 +103,7 @@ async fn claims_are_checked() {
         (&lax, json!({"exp": 1470}), "expired 30 s ago"),
         (&lax, json!({"exp": 1e300, "nbf": 1530}), "User:alice"),
         (&lax, json!({"nbf": 1531}), "not valid for another 31 s"),
-        (&lax, json!({"iat": 2001}), "expires before it begins"),
+        (&lax, json!({"iat": 2001}), "expires before it becomes valid"),
         (&lax, json!({"exp": "2000"}), "exp is not a time"),
         (&lax, json!({"exp": null}), "lacks the claim exp"),
         (&lax, json!({"iat": null}), "lacks the claim iat"),

@@ -65,7 +65,7 @@ impl GssapiClient {
     fn of_jaas(settings: &Settings, context: &JaasContext) -> Result<GssapiClient, SettingError> {
         let options = Options::of_jaas(settings, context)?;
         if options.only_accepts || options.principal.as_deref() == Some(ANY_PRINCIPAL) {
-            return Err(options::invalid("this entry only accepts logins; to log in, name a principal and let it be an initiator"));
+            return Err(options::invalid("this JAAS entry only accepts logins; to log in, set a principal and isInitiator=true"));
         }
         if options.cache.is_some() {
             check_kinit(settings)?;
@@ -95,7 +95,7 @@ impl GssapiClient {
         let was_accepted = self.state().accepting_hosts.contains(&host);
         let ticket = self.ticket_in_time(&login, &host).await?;
         self.state().has_had_ticket = true;
-        let line = format!("{} logs in to {}", quote(&ticket.client().to_string()), quote(&ticket.service().to_string()));
+        let line = format!("{} is authenticating to {}", quote(&ticket.client().to_string()), quote(&ticket.service().to_string()));
         if self.options.is_verbose {
             tracing::info!("{line}");
         } else {
@@ -114,7 +114,7 @@ impl GssapiClient {
                 state.login = Login::new(Arc::clone(&config), self.sources.clone(), self.refresh);
                 state.config = config;
             }
-            Some(Err(error)) => tracing::warn!("The previous krb5.conf stays in use: {error}"),
+            Some(Err(error)) => tracing::warn!("Failed to reload krb5.conf, keeping the previous one: {error}"),
             _ => {}
         }
         state.login.clone()
@@ -232,7 +232,7 @@ impl GssapiExchange {
             }
             Stage::AwaitsOffer(mut context) => {
                 if !allows_no_layer(&context.unwrap(reply).map_err(|error| error.to_string())?) {
-                    return Err("the broker wants Kerberos to protect the connection; Kafka's protocol uses SASL_SSL for that".to_owned());
+                    return Err("the broker requires a Kerberos security layer, which is not supported; use SASL_SSL".to_owned());
                 }
                 let choice = [&NO_LAYER[..], self.ticket.client().to_string().as_bytes()].concat();
                 self.client.state().accepting_hosts.insert(self.host.clone());
@@ -240,7 +240,7 @@ impl GssapiExchange {
                 Ok(Some(context.wrap(&choice)))
             }
             Stage::SentChoice => Ok(None),
-            Stage::Ended => Err("the broker sent a message after the end of the login".to_owned()),
+            Stage::Ended => Err("unexpected message from the broker after authentication".to_owned()),
         }
     }
 

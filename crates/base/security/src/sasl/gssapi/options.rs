@@ -94,7 +94,7 @@ impl Options {
 
     fn unless_empty(self, choices: &str) -> Result<Options, SettingError> {
         match (&self.keytab, &self.cache) {
-            (None, None) => Err(invalid(format!("it has neither a keytab nor a ticket cache; add {choices}"))),
+            (None, None) => Err(invalid(format!("the login module has neither a keytab nor a ticket cache; add {choices}"))),
             _ => Ok(self),
         }
     }
@@ -135,7 +135,7 @@ pub(crate) fn module<'a>(settings: &Settings, context: &'a JaasContext) -> Resul
             "GSSAPI needs a Kerberos login: set {}={SUN_MODULE} required useKeyTab=true keyTab=\"FILE\" principal=\"NAME\";",
             settings.prefixed(jaas::PROPERTY)
         ))),
-        _ => Err(invalid("the JAAS section has it more than once; keep one")),
+        _ => Err(invalid("the module appears more than once in the JAAS section; keep one")),
     }
 }
 

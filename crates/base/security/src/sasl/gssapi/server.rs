@@ -56,7 +56,7 @@ impl GssapiServer {
             warnings.push(format!("{} is ignored, as in Kafka: a node reads {}", settings.name(RULES), listener.prefixed(RULES)));
         }
         if !namer.admits_anybody() {
-            warnings.push(format!("nobody can log in by GSSAPI: add a RULE to {RULES}, or DEFAULT and a default_realm in krb5.conf"));
+            warnings.push(format!("nobody can log in with GSSAPI: add a RULE to {RULES}, or DEFAULT and a default_realm in krb5.conf"));
         }
         Ok(GssapiServer { acceptor, namer, required_service: is_unbound.then_some(options.service) })
     }
@@ -92,7 +92,7 @@ impl Accepted {
     pub(crate) fn step(mut self: Box<Self>, message: &[u8]) -> Result<Progress, Refusal> {
         if !self.has_offered_layers {
             if !message.is_empty() {
-                return Err(refused("the client has answered the broker's proof with a message that is not empty"));
+                return Err(refused("expected an empty response from the client after mutual authentication"));
             }
             self.has_offered_layers = true;
             let offer = self.context.wrap(&NO_LAYER);
@@ -100,11 +100,11 @@ impl Accepted {
         }
         let client = quote(&self.context.client().to_string());
         if !allows_no_layer(&self.context.unwrap(message).map_err(refused)?) {
-            return Err(refused(format!("{client} wants Kerberos to protect the connection; Kafka's protocol uses SASL_SSL for that")));
+            return Err(refused(format!("{client} requested a Kerberos security layer, which is not supported; use SASL_SSL")));
         }
         // The rest of the message is an authorization id. Kafka ignores it, and librdkafka sends
         // `kafkaclient` for everybody. Only the ticket says who the client is.
-        tracing::debug!("{client} has logged in by GSSAPI as {}", quote(&self.user));
+        tracing::debug!("{client} authenticated with GSSAPI as {}", quote(&self.user));
         Ok(Progress::Done(Login::of_user(&self.user)))
     }
 }

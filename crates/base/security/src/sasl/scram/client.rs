@@ -71,7 +71,7 @@ impl ScramExchange {
     fn answer(&mut self, challenge: &str) -> Result<Vec<u8>, String> {
         let first = ServerFirst::parse(challenge).ok_or("the broker's SCRAM challenge is malformed")?;
         if !first.nonce.starts_with(&self.nonce) {
-            return Err("the broker's SCRAM challenge has the nonce of another login".to_owned());
+            return Err("the broker's SCRAM challenge has a mismatched nonce".to_owned());
         }
         let least = self.client.mechanism.min_iterations();
         if !(least..=MAX_ITERATIONS).contains(&first.iterations) {

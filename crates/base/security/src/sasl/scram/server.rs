@@ -64,10 +64,10 @@ impl ScramServer {
         let Challenged { first, nonce, challenge } = challenged;
         let last = ClientFinal::parse(message).ok_or_else(|| self.refusal("the final SCRAM message is malformed"))?;
         if last.nonce != nonce && last.nonce.strip_prefix(&first.nonce) != Some(nonce) {
-            return Err(self.refusal(format!("user {} answered with the nonce of another login", quote(&first.user))));
+            return Err(self.refusal(format!("user {} answered with a mismatched nonce", quote(&first.user))));
         }
         if last.binding != first.binding {
-            return Err(self.refusal(format!("user {} did not repeat the header of the first message", quote(&first.user))));
+            return Err(self.refusal(format!("user {} did not repeat the GS2 header of the first message", quote(&first.user))));
         }
         let auth_message = format!("{},{challenge},{}", first.bare, last.without_proof);
         let found = if first.is_token { self.find_token(first, users, now_ms) } else { self.find_user(&first.user, users) };

@@ -48,7 +48,7 @@ pub struct OldMessage {
 impl OldMessage {
     /// Parses a whole message, including offset and length. An error is the reason.
     pub fn parse(bytes: &Bytes) -> Result<OldMessage, &'static str> {
-        const ENDS_EARLY: &str = "the message ends before its fields do";
+        const ENDS_EARLY: &str = "the message is truncated: it ends before its last field";
         fn number<const N: usize>(bytes: &Bytes, at: &mut usize) -> Result<[u8; N], &'static str> {
             let found = bytes.get(*at..).and_then(|rest| rest.first_chunk::<N>()).copied().ok_or(ENDS_EARLY)?;
             *at += N;

@@ -215,12 +215,12 @@ pub(super) fn summarize(cursor: &mut Cursor<'_>, base: DeltaBase) -> Result<Reco
 #[inline]
 pub(super) fn header_count(count: i32, remaining: usize) -> Result<usize, &'static str> {
     let count = usize::try_from(count).map_err(|_| "negative number of headers")?;
-    if count > remaining { Err("more headers than bytes") } else { Ok(count) }
+    if count > remaining { Err("header count exceeds the remaining bytes") } else { Ok(count) }
 }
 
-pub(super) const ENDS_EARLY: &str = "it ends before its declared length";
+pub(super) const ENDS_EARLY: &str = "the record ends before its declared length";
 pub(super) const LONGER_THAN_CONTENT: &str = "its length is larger than its content";
-pub(super) const NEGATIVE_LENGTH: &str = "its length is negative";
+pub(super) const NEGATIVE_LENGTH: &str = "the record length is negative";
 
 /// A source of varints that is read byte by byte.
 pub(super) trait Varints {
@@ -322,7 +322,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-pub(super) const NULL_HEADER_KEY: &str = "negative size of a header's key";
+pub(super) const NULL_HEADER_KEY: &str = "negative header key size";
 
 #[inline]
 pub(super) fn put_varint(out: &mut Vec<u8>, value: i32) {

@@ -80,7 +80,7 @@ impl<'a> Decoder<'a> {
         let descriptor = input;
         let [flags, block_descriptor] = take_array(&mut input)?;
         if flags >> 6 != 1 || flags & FLAG_RESERVED != 0 {
-            return Err(invalid_data("unsupported version or flags of an lz4 frame"));
+            return Err(invalid_data("unsupported lz4 frame version or flags"));
         }
         if flags & FLAG_INDEPENDENT == 0 {
             return Err(invalid_data("linked blocks of an lz4 frame are not supported"));
@@ -94,7 +94,7 @@ impl<'a> Decoder<'a> {
         let checksummed = &descriptor[..descriptor.len() - input.len()];
         let [checksum] = take_array(&mut input)?;
         if check && checksum != header_checksum(checksummed) {
-            return Err(invalid_data("wrong checksum of an lz4 frame's descriptor"));
+            return Err(invalid_data("lz4 frame descriptor checksum mismatch"));
         }
         Ok(Decoder {
             input,
@@ -130,7 +130,7 @@ impl<'a> Decoder<'a> {
         }
         let stored = take(&mut self.input, len)?;
         if self.block_checksums && u32::from_le_bytes(take_array(&mut self.input)?) != XxHash32::oneshot(0, stored) {
-            return Err(invalid_data("wrong checksum of an lz4 block"));
+            return Err(invalid_data("lz4 block checksum mismatch"));
         }
         if word & UNCOMPRESSED != 0 {
             out.extend_from_slice(stored);

@@ -70,7 +70,7 @@ impl<'a> Decoder<'a> {
         let broken = |error: snap::Error| invalid_data(error.to_string());
         let len = snap::raw::decompress_len(compressed).map_err(broken)?;
         if len > compressed.len().saturating_mul(MAX_EXPANSION) {
-            return Err(invalid_data("a snappy block declares more than it can hold"));
+            return Err(invalid_data("a snappy block declares an impossible uncompressed size"));
         }
         let start = out.len();
         out.resize(start + len, 0);

@@ -172,7 +172,7 @@ impl<'a> Member<'a> {
         info!("Finished starting connectors and tasks");
         self.rejoin_at = (!delay.is_zero()).then(|| Instant::now() + delay);
         if self.rejoin_at.is_some() {
-            info!("a worker has left; its connectors and tasks wait {} ms for its return", delay.as_millis());
+            info!("a worker has left; delaying reassignment of its connectors and tasks by {} ms", delay.as_millis());
             let wake = Arc::clone(&self.lease.wake);
             tokio::spawn(async move {
                 sleep(delay).await;

@@ -61,7 +61,7 @@ impl HybridRequest<'_> {
         let (status, mut infos) = self.java.send(&Method::PUT, &path, &json!(config)).await?;
         if !status.is_success() {
             self.sanitize(config, &mut infos).await?;
-            return Ok(vec![format!("Java's worker cannot validate it: {}", infos["message"].as_str().unwrap_or_default())]);
+            return Ok(vec![format!("Java's worker cannot validate the config: {}", infos["message"].as_str().unwrap_or_default())]);
         }
         let has = |key: &str| infos["configs"].as_array().into_iter().flatten().any(|it| it["definition"]["name"] == key);
         let ignored = names.iter().filter(|(new, old)| has(new) && !has(old));
@@ -189,7 +189,7 @@ impl HybridRequest<'_> {
             ConnectorRoute::PutConfig | ConnectorRoute::PatchConfig => return self.reconfigure(route, name, &connector.config).await,
             ConnectorRoute::ClearLedger | ConnectorRoute::RequestSnapshots => {
                 return Err(RestError::bad_request(format!(
-                    "{name} runs in Java, which keeps no ledger and takes no requests for snapshots"
+                    "{name} runs in Java, which keeps no ledger and does not support snapshot requests"
                 )));
             }
             // Java would ignore the body and reset all offsets, so reject it natively.

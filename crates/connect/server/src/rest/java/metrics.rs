@@ -27,7 +27,7 @@ pub(in crate::rest) async fn metrics(herder: &Herder, java: &JavaWorkers, format
     }
     let mut out = Exposition::new(format);
     out.value("kafka_connect_java_worker_up", "1 if Java's worker answers.", f64::from(answer.is_some()));
-    out.count("kafka_connect_java_worker_failures", "How often Java's worker has ended by itself.", java.failures() as f64);
+    out.count("kafka_connect_java_worker_failures", "The number of unexpected Java worker exits.", java.failures() as f64);
     out.gauge("kafka_connect_java_connector_status", "1 for the state of each connector that runs in Java.", connectors);
     out.gauge("kafka_connect_java_task_status", "1 for the state of each task that runs in Java.", tasks);
     out.into_text().trim_end_matches("# EOF\n").to_owned()

@@ -79,7 +79,7 @@ impl HybridRequest<'_> {
         moving.config = without_runtime(&old.config);
         self.keep_out_of_log(&moving.config).await?;
         moving.check(&old, new.as_ref()).await?;
-        let late = || RestError::bad_request("Its old tasks have not ended in time, or a sink's group has other members.");
+        let late = || RestError::bad_request("The old tasks did not stop in time, or the sink's group has other members.");
         match timeout_at(deadline, moving.run(&old, new.as_ref())).await.unwrap_or_else(|_| Err(late())) {
             Ok(state) => Ok(answer(true, state)),
             // Clients silently retry a 409, which would leave the connector stopped.
@@ -149,7 +149,7 @@ impl Move<'_> {
                 _ => sleep(PAUSE).await,
             }
         }
-        let reason = "None of Java's workers has it now, so its state is unknown; move it when one has.";
+        let reason = "The connector is unassigned in Java, so its state is unknown; retry once it is assigned.";
         Err(RestError::bad_request(format!("{} stays where it is. {reason}", self.name)))
     }
 
@@ -162,7 +162,7 @@ impl Move<'_> {
         }
         if new.is_some() && both.java.group().is_none() {
             return refuse(
-                "Both sides have it, so they may be one group, and deleting one would delete both; set java.group.id.".to_owned(),
+                "Both runtimes list the connector and may share a group, so deleting one would delete both; set java.group.id.".to_owned(),
             );
         }
         // A connector that cannot run here has never used this worker's converters.
@@ -171,17 +171,17 @@ impl Move<'_> {
         unset.retain(|key| can_run_here && !self.config.contains_key(*key));
         if !unset.is_empty() {
             let keys = unset.join(" and ");
-            return refuse(format!("Java's workers may have other converters than this one; set {keys} with their properties in it."));
+            return refuse(format!("Java's workers may have other converters than this one; set {keys} and their properties in the connector config."));
         }
         let is_sink = both.plugins.connector_type(&self.config) == Some(PluginType::Sink);
         if self.old_group().is_none() && both.worker.exactly_once() && !is_sink {
-            return refuse("Its tasks in Java cannot be fenced without their group; set java.group.id in this worker.".to_owned());
+            return refuse("The Java tasks cannot be fenced without their group id; set java.group.id in this worker.".to_owned());
         }
         if self.ask(Method::GET, "/", &Value::Null).await?["kafka_cluster_id"].as_str() != both.cluster_id.as_deref() {
             return refuse("Java's workers use another Kafka cluster.".to_owned());
         }
         if self.to == Side::Native && both.has_javas_provider(&self.config) {
-            return refuse("It refers to a provider of secrets that only Java's worker has.".to_owned());
+            return refuse("The config uses a config provider that only Java's worker has.".to_owned());
         }
         both.check_name(name, self.to == Side::Java).await?;
         if self.are_offsets_in_doubt(old, new).await? {
@@ -218,7 +218,7 @@ impl Move<'_> {
         };
         // Correcting the typo would change the connector's behavior.
         if errors.iter().any(|error| error.starts_with("Unknown configuration")) {
-            errors.push("To keep what runs now, remove an unknown key.".to_owned());
+            errors.push("To keep the current behavior, remove unknown keys.".to_owned());
         }
         errors
     }

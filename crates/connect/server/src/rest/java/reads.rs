@@ -21,7 +21,7 @@ use crate::rest::{entities, plugins};
 
 /// Longer than the leader's own timeout for the Java worker.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(25);
-const NO_STATUS: &str = "No Java worker has reported on it";
+const NO_STATUS: &str = "No Java worker has reported a status";
 
 impl HybridRequest<'_> {
     pub(super) async fn list(&self) -> Result<Response<Bytes>> {
@@ -141,7 +141,7 @@ impl HybridRequest<'_> {
     /// Warns of a name in both groups, after an interrupted move or direct use of Java's API.
     fn warn_of_duplicate(&self, name: &str, status: &mut Value) {
         if status["connector"].is_object() && status["connector"]["trace"].is_null() {
-            status["connector"]["trace"] = json!(format!("Java's workers have a connector {name} too; 'ottla connect move' leaves one"));
+            status["connector"]["trace"] = json!(format!("Java's workers have a connector {name} too; 'ottla connect move' removes the duplicate"));
         }
     }
 

@@ -10,7 +10,7 @@ use crate::driver::{Cell, Unit};
 use crate::time::clock;
 
 const TOO_SHORT_A_UNIT: FitError = FitError::Value("has a smaller unit than the column keeps");
-const NOT_WKB: FitError = FitError::Value("is not a shape in WKB");
+const NOT_WKB: FitError = FitError::Value("is not a WKB geometry");
 /// The EWKB type flag that indicates an SRID.
 const HAS_SRID: u32 = 0x2000_0000;
 

@@ -101,7 +101,7 @@ impl Changes {
                 return Ok(changes);
             }
         }
-        Err("it is too long".to_owned())
+        Err("the statement has too many items".to_owned())
     }
 
     /// Reads columns and constraints, and the closing parenthesis.
@@ -114,7 +114,7 @@ impl Changes {
                 return tokens.expect_sign(')');
             }
         }
-        Err("it is too long".to_owned())
+        Err("the statement has too many items".to_owned())
     }
 
     fn column(&mut self, tokens: &mut Tokens<'_>, old: Option<String>, is_conditional: bool) -> Parsed<()> {

@@ -89,7 +89,7 @@ fn literal(column: &ColumnDefinition, text: &str) -> Result<String> {
         (KeyEncoding::Text, _) if has_only("-.: ") => Ok(format!("'{text}'")),
         (KeyEncoding::Bytes, Some(charset)) if has_only("") => Ok(format!("_{charset} x'{text}'")),
         (KeyEncoding::Bytes, None) if has_only("") => Ok(format!("x'{text}'")),
-        _ => Err(ConnectError::failed(format!("the offset has no value of {} to go on from: ask again", column.name))),
+        _ => Err(ConnectError::failed(format!("the offset has no valid value of {} to resume from: request the snapshot again", column.name))),
     }
 }
 
@@ -122,7 +122,7 @@ impl Queries {
     async fn connect(&mut self) -> Result<Server> {
         let mut server = Server::connect(&self.settings).await?;
         if server.facts().await?.origin != self.facts.origin {
-            return Err(ConnectError::retriable("another server has answered than the one whose binlog is read"));
+            return Err(ConnectError::retriable("the query connection reached a different server than the binlog connection"));
         }
         let no_limit = if self.facts.is_mariadb { "max_statement_time" } else { "max_execution_time" };
         let seconds = self.settings.config.millis("snapshot.lock.timeout.ms").as_secs().max(1);
@@ -249,7 +249,7 @@ impl Reader for Queries {
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<Vec<Raw>>> {
         let mut piece = self.fetch(self.select(scan)?).await.map_err(|error| match error.to_string().ends_with(LOCKED) {
             true => {
-                ConnectError::retriable("its next rows are locked, and without gtid_mode=ON it cannot tell if their commit is under way")
+                ConnectError::retriable("the next rows are locked, and without gtid_mode=ON a pending commit cannot be ruled out")
             }
             false => error,
         })?;

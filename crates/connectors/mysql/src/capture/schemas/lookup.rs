@@ -217,8 +217,8 @@ impl Schemas {
                 Reason::Unknown => {}
                 Reason::OtherNames => {
                     return Err(ConnectError::failed(escape::line(&format!(
-                        "the columns of {table} have other names than the schema history has at {}, and no statement in the binlog says \
-                         why. If they had the present names at that place, start once with snapshot.mode=recovery",
+                        "the columns of {table} have other names than the schema history has at {}, and no binlog statement explains \
+                         it. If the current names were valid at that position, start once with snapshot.mode=recovery",
                         start.offset
                     ))));
                 }

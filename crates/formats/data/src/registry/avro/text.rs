@@ -125,7 +125,7 @@ impl Writer {
         match self.defined.get(&name) {
             // A name without a dot means the type in the namespace around it, if there is one.
             Some(_) if namespace.is_empty() && self.defined.contains_key(&rival) => {
-                return Err(ConnectError::failed(format!("Avro cannot refer to the schema {name} beside {rival}; give it a namespace")));
+                return Err(ConnectError::failed(format!("the Avro name {name} is ambiguous with {rival}; give it a namespace")));
             }
             Some(known) if *known == schema.ty => return Ok(name.into()),
             Some(_) => return Err(ConnectError::failed(format!("two different schemas have the name {name}, which Avro forbids"))),

@@ -16,7 +16,7 @@ use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Field, Result, Schema, Type, Value};
 
 pub(super) fn of(schema: &dyn ottla_schema::Schema) -> Result<&Types> {
-    types_of(schema).map(|types| &**types).ok_or_else(|| ConnectError::data("it is not an Avro schema"))
+    types_of(schema).map(|types| &**types).ok_or_else(|| ConnectError::data("the schema is not an Avro schema"))
 }
 
 /// Returns the top node. `None` stands for values without a schema.
@@ -89,7 +89,7 @@ impl Mapper<'_> {
         let avro = &self.types[id];
         if self.open.contains(&id) {
             let name = avro.full_name();
-            return Err(ConnectError::data(format!("the record {name} contains itself, and the converter reads no recursive type")));
+            return Err(ConnectError::data(format!("the record {name} contains itself; recursive types are not supported")));
         }
         self.open.push(id);
         let doc = avro.named.as_ref().and_then(|named| named.doc.as_ref());

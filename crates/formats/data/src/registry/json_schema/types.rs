@@ -66,7 +66,7 @@ impl<'a> Reader<'a> {
 
     fn deeper(&mut self, depth: usize) -> Result<usize> {
         self.budget.spend(1)?;
-        deeper(depth).map_err(|_| ConnectError::data("it contains itself or nests too deep, and the converter reads no recursive type"))
+        deeper(depth).map_err(|_| ConnectError::data("the schema contains itself or nests too deep; recursive types are not supported"))
     }
 
     fn schema(&mut self, place: Subschema<'a>, depth: usize) -> Result<Schema> {
@@ -93,7 +93,7 @@ impl<'a> Reader<'a> {
             let ty = [(first.is_boolean(), "boolean"), (first.is_number(), "number")].iter().find(|it| it.0).map_or("string", |it| it.1);
             self.typed(ty, place, &properties, depth)?
         } else {
-            return Err(ConnectError::data("it has no type"));
+            return Err(ConnectError::data("the schema has no type"));
         };
         if json.get("allOf").is_some() {
             let ty = self.narrowed(&[place], schema.ty.clone(), depth)?;
@@ -254,7 +254,7 @@ fn has_type(json: &Json) -> bool {
 
 fn union(has_null: bool, mut branches: Vec<Schema>) -> Result<Schema> {
     let mut schema = match branches.len() {
-        0 => return Err(ConnectError::data("Connect has no type for null alone")),
+        0 => return Err(ConnectError::data("Connect has no type for a null-only schema")),
         1 => branches.swap_remove(0),
         _ => {
             let field = |(index, branch): (usize, Schema)| Field::new(format!("{ONE_OF}.field.{index}"), branch.with_optional(true));

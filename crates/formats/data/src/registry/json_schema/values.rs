@@ -155,7 +155,7 @@ impl Reader {
         }
         // A better branch may have failed only because the budget has run out.
         self.budget.spend(1)?;
-        let (dropped, index, value) = best.ok_or_else(|| ConnectError::data("no branch of the union fits"))?;
+        let (dropped, index, value) = best.ok_or_else(|| ConnectError::data("the value matches no branch of the union"))?;
         self.dropped = before + dropped;
         let mut values = vec![Value::Null; index];
         values.push(value);

@@ -131,7 +131,7 @@ impl<'a> Reader<'a> {
             let nanos = int(number)?;
             if nanos % 1_000_000 != 0 {
                 node.changed_on_read.call_once(|| {
-                    (self.tell)(&format!("{} has a time with microseconds or nanoseconds; such times are cut to milliseconds", node.field))
+                    (self.tell)(&format!("{} has a time with microseconds or nanoseconds; it is truncated to milliseconds", node.field))
                 });
             }
             Result::<i64>::Ok(nanos / 1_000_000)

@@ -127,7 +127,7 @@ impl Mapper<'_> {
                 None => (own.swap_remove(0), Slot::Member(group[0].0)),
             };
             if slots.insert(field.name.clone(), filled).is_some() || has_namesakes {
-                return Err(ConnectError::data(format!("the message {} has two fields of the name {}", message.full_name, field.name)));
+                return Err(ConnectError::data(format!("the message {} has two fields named {}", message.full_name, field.name)));
             }
             fields.push(field);
         }

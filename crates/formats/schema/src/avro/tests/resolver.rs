@@ -25,9 +25,9 @@ fn fields_are_matched_by_name_or_alias_and_get_their_defaults() {
     let tags = "{'name':'tags','type':{'type':'array','items':'string'},'default':['x']}";
     let reader = record("R", &format!("{{'name':'new','aliases':['old'],'type':['null','long']}},{tags},{{'name':'a','type':'float'}}"));
     assert_eq!(resolved(&writer, &reader, &[2, 2, b'g', 6]).unwrap(), [&[2, 6, 2, 2, b'x', 0][..], &1f32.to_le_bytes()].concat());
-    assert_eq!(resolved(&record("R", ""), &reader, &[]).unwrap_err(), "R.new: the record lacks it, and it has no default");
+    assert_eq!(resolved(&record("R", ""), &reader, &[]).unwrap_err(), "R.new: the field is missing from the record and has no default");
     let either = record("R", "{'name':'new','aliases':['a','old'],'type':'int'}");
-    assert_eq!(resolved(&writer, &either, &[2, 0, 6]).unwrap_err(), "R.new: the writer has several fields with its aliases");
+    assert_eq!(resolved(&writer, &either, &[2, 0, 6]).unwrap_err(), "R.new: the field's aliases match several writer fields");
 }
 
 #[test]

@@ -178,7 +178,7 @@ impl<'a> Loader<'a> {
         }
         self.target_bytes += schema.to_string().len();
         if self.target_bytes > limits::TOTAL_BYTES {
-            let error = self.invalid(&format!("the subschemas that are referred to exceed the limit of {} bytes", limits::TOTAL_BYTES));
+            let error = self.invalid(&format!("the referenced subschemas exceed the limit of {} bytes", limits::TOTAL_BYTES));
             return Err(SchemaError::TooLarge(error.to_string()));
         }
         let id = self.add(Node::default())?;

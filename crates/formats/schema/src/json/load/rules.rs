@@ -116,7 +116,7 @@ impl<'a> Loader<'a> {
     /// Checks the syntax of a pattern without the cost of compiling it.
     fn pattern(&self, pattern: &str) -> Result<(), SchemaError> {
         match Expr::parse_tree(pattern) {
-            Ok(tree) if calls_group(&tree.expr) => Err(self.invalid(&format!("invalid pattern '{}': it calls a group", excerpt(pattern)))),
+            Ok(tree) if calls_group(&tree.expr) => Err(self.invalid(&format!("invalid pattern '{}': it calls a group (subroutine calls are not supported)", excerpt(pattern)))),
             Ok(_) => Ok(()),
             // Java also takes `\Q`, halves of surrogate pairs, and a repeated look-ahead.
             Err(Error::ParseError(_, ParseError::InvalidEscape(_) | ParseError::InvalidCodepointValue)) => Ok(()),

@@ -91,7 +91,7 @@ impl Writer<'_> {
         }
         given.sort_by_key(|given| given.0);
         match given.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            Some(twice) => Err(Fault::new("the field is given under both of its names").in_field(&message.members[twice[0].0].name)),
+            Some(twice) => Err(Fault::new("the field is set by both its proto and JSON names").in_field(&message.members[twice[0].0].name)),
             None => Ok(given),
         }
     }
@@ -245,7 +245,7 @@ impl Writer<'_> {
         match (message.well_known, &members[..]) {
             (None, _) => self.fields(message, members, depth),
             (Some(_), &[("value", json)]) => self.message(message, json, depth + 1),
-            (Some(_), _) => Err(Fault::new(format!("an Any with a {} has only \"@type\" and \"value\"", message.full_name))),
+            (Some(_), _) => Err(Fault::new(format!("an Any with a {} must have only \"@type\" and \"value\"", message.full_name))),
         }
     }
 }

@@ -77,7 +77,7 @@ impl MessageType {
     }
 
     pub(super) fn redefined(&self) -> Fault {
-        Fault::new(format!("the schema does not define {} as Protobuf does", self.full_name))
+        Fault::new(format!("the schema's definition of {} differs from the standard Protobuf one", self.full_name))
     }
 }
 
@@ -219,5 +219,5 @@ pub(super) fn check_timestamp(time: Timestamp) -> CodecResult<Timestamp> {
 pub(super) fn check_duration(span: Duration) -> CodecResult<Duration> {
     let fits = span.seconds.unsigned_abs() <= 315_576_000_000 && span.nanos.unsigned_abs() < 1_000_000_000;
     let one_sign = span.seconds.signum() * i64::from(span.nanos.signum()) >= 0;
-    if fits && one_sign { Ok(span) } else { Err(Fault::new("the duration is not a span of up to 10,000 years")) }
+    if fits && one_sign { Ok(span) } else { Err(Fault::new("the duration must be valid and at most 10,000 years")) }
 }

@@ -43,7 +43,7 @@ macro_rules! partition {
     ($response:expr, $topics:ident) => {{
         let error = ErrorCode::from_code($response.error_code);
         if error.is_error() {
-            tracing::debug!(error = error.name(), "another node of the quorum refuses a request");
+            tracing::debug!(error = error.name(), "a quorum peer rejected a request");
             return None;
         }
         $response.$topics.into_iter().next()?.partitions.into_iter().next()?

@@ -289,7 +289,7 @@ fn log_refusal(error: ErrorCode) {
         }
         // The peer is shutting down.
         ErrorCode::BrokerNotAvailable => {}
-        error => tracing::error!(error = error.name(), "another node of the quorum refuses this one"),
+        error => tracing::error!(error = error.name(), "a quorum peer rejected this node's request"),
     }
 }
 

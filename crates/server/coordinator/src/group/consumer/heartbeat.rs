@@ -496,7 +496,7 @@ pub(super) fn static_member(
     effects.push(records::member_metadata(group_id, &member));
     effects.push(records::target_assignment(group_id, member_id, &group.common.target_assignment(&existing.member_id)));
     effects.push(records::current_assignment(group_id, &member));
-    tracing::info!(group = group_id, instance, old = existing.member_id, new = member_id, "static member came back");
+    tracing::info!(group = group_id, instance, old = existing.member_id, new = member_id, "static member rejoined");
     Ok(member)
 }
 

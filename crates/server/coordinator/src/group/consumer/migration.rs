@@ -84,7 +84,7 @@ impl GroupShard {
                 self.groups.insert(group_id, Group::Consumer(held.group));
             }
             GroupOrigin::ClassicGroup if done => {
-                tracing::info!(group = group_id, "classic group becomes a consumer group");
+                tracing::info!(group = group_id, "upgrading classic group to a consumer group");
                 self.fail_parked_requests(&group_id, ErrorCode::RebalanceInProgress, effects);
                 for member in held.group.members() {
                     let session_timeout_ms = member.classic.as_ref().map_or(0, |classic| classic.session_timeout_ms);
@@ -108,7 +108,7 @@ impl GroupShard {
     fn check_upgrade(&self, group: &ClassicGroup) -> Result<(), GroupError> {
         let group_id = group.group_id();
         let refused = |why: &str| {
-            tracing::info!(group = group_id, why, "classic group cannot become a consumer group");
+            tracing::info!(group = group_id, why, "cannot upgrade classic group to a consumer group");
             Err(GroupError::not_found(format!("Cannot upgrade classic group {group_id} to consumer group because {why}.")))
         };
         if !self.config.consumer_migration_policy.allows_upgrade() {
@@ -136,7 +136,7 @@ impl GroupShard {
     fn may_downgrade_to(&self, group: &ConsumerGroup, members: usize) -> bool {
         let may = self.config.consumer_migration_policy.allows_downgrade() && members <= self.config.max_size;
         if !may {
-            tracing::info!(group = group.group_id(), members, "consumer group may not become a classic group");
+            tracing::info!(group = group.group_id(), members, "cannot downgrade consumer group to a classic group");
         }
         may
     }
@@ -181,7 +181,7 @@ impl GroupShard {
             assignments.insert(member.member_id.clone(), subscription::encode_assignment(&self.protocol_assignment(&target), version));
         }
         effects.records.push(group_metadata_record(&classic, |member| assignments.get(&member.member_id).cloned().unwrap_or_default()));
-        tracing::info!(group = group_id, generation = classic.generation_id, "consumer group becomes a classic group");
+        tracing::info!(group = group_id, generation = classic.generation_id, "downgrading consumer group to a classic group");
         let protocols = classic.members().map(|member| (member.member_id.clone(), member.protocols.clone())).collect();
         let conversion = ConversionToClassic { group_id: group_id.to_owned(), protocols, rebalance };
         effects.after_commit = Some(AfterCommit::ConvertedToClassic(Box::new(conversion.clone())));

@@ -72,7 +72,7 @@ fn describe(group: &StreamsGroup) -> Result<DescribedGroup, StreamsError> {
         group_epoch: group.group_epoch,
         assignment_epoch: group.assignment_epoch,
         assignor_name: Some(assignor::NAME.to_owned()),
-        topology: Some(topology.ok_or_else(|| StreamsError::unknown("a streams group without a topology"))?),
+        topology: Some(topology.ok_or_else(|| StreamsError::unknown("the streams group has no topology"))?),
         members: group.members().values().map(|member| member.describe(group.target_assignment.get(&member.member_id))).collect(),
         ..Default::default()
     })

@@ -247,7 +247,7 @@ impl GroupShard {
         if bump {
             group_epoch += 1;
             records.push(records::group_metadata(group, group_epoch, metadata_hash, validated_topology_epoch, &assignment_configs));
-            tracing::info!(group = group_id, epoch = group_epoch, metadata_hash, validated_topology_epoch, "streams group epoch raised");
+            tracing::info!(group = group_id, epoch = group_epoch, metadata_hash, validated_topology_epoch, "bumped the streams group epoch");
             group.metadata_deadline = MetadataDeadline { at_ms: now.wall_ms.saturating_add(METADATA_REFRESH_INTERVAL_MS), group_epoch };
         }
         let initial_delay = TimerKey::InitialRebalance { group_id: group_id.to_owned() };
@@ -325,7 +325,7 @@ impl GroupShard {
     }
 
     /// Returns the target assignment, recomputed if the group changed and no delay applies.
-    #[allow(clippy::too_many_arguments, reason = "they are the group, its next epoch and what goes into the assignment")]
+    #[allow(clippy::too_many_arguments, reason = "the assignment needs the group, its next epoch and all assignor inputs")]
     fn streams_target(
         &self,
         now: Now,
@@ -357,8 +357,8 @@ impl GroupShard {
         }
         self.warn_of_unused_streams_configs(group_id);
         let mut all = compute_target(group, updated, configured, assignment_configs)
-            .ok_or_else(|| StreamsError::unknown("tasks without members to assign them to"))?;
-        tracing::info!(group = group_id, epoch = group_epoch, members = all.len(), "new target assignment of a streams group");
+            .ok_or_else(|| StreamsError::unknown("cannot assign tasks: the group has no members"))?;
+        tracing::info!(group = group_id, epoch = group_epoch, members = all.len(), "computed a new target assignment for the streams group");
         for (member_id, tasks) in &all {
             let old = match updated {
                 Some(updated) if updated.member_id == *member_id => group.target_of(updated),

@@ -60,7 +60,7 @@ pub(super) fn joining_member(
     records.push(records::member_metadata(group_id, &member));
     records.push(records::target_assignment(group_id, member_id, &group.target(&old.member_id)));
     records.push(records::current_assignment(group_id, &member));
-    tracing::info!(group = group_id, instance, old = old.member_id, new = member_id, "static member came back");
+    tracing::info!(group = group_id, instance, old = old.member_id, new = member_id, "static member rejoined");
     Ok(member)
 }
 

@@ -328,7 +328,7 @@ fn configured_topic(topic: &TopicInfo, decided: &BTreeMap<String, i32>) -> Resul
         name: topic.name.clone(),
         partitions: partitions
             .filter(|&partitions| partitions > 0)
-            .ok_or_else(|| StreamsError::unknown("an internal topic without partitions"))?,
+            .ok_or_else(|| StreamsError::unknown("an internal topic has no partition count"))?,
         replication_factor: (topic.replication_factor != 0).then_some(topic.replication_factor),
         configs: topic.topic_configs.iter().map(|config| (config.key.clone(), config.value.clone())).collect_map(),
     })

@@ -53,7 +53,7 @@ impl GroupShard {
         for (name, in_effect) in [("streams.assignor.name", assignor::NAME), ("streams.num.warmup.replicas", "0")] {
             let own = self.topics.image().configs.value(&ConfigResource::group(group_id), name);
             if let Some(own) = own.filter(|own| own.trim() != in_effect) {
-                tracing::warn!(group = group_id, "{name}={own} has no effect: the group works as with {in_effect}");
+                tracing::warn!(group = group_id, "{name}={own} has no effect: the group uses {in_effect}");
             }
         }
     }

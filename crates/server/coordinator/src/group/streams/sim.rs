@@ -165,7 +165,7 @@ impl Sim {
 
     fn the_group_epoch_never_goes_back(&mut self) {
         let epoch = self.group().map_or(0, |group| group.group_epoch);
-        assert!(epoch >= self.group_epoch, "seed {}: from {} to {epoch}", self.seed, self.group_epoch);
+        assert!(epoch >= self.group_epoch, "seed {}: group epoch decreased from {} to {epoch}", self.seed, self.group_epoch);
         self.group_epoch = epoch;
     }
 
@@ -180,7 +180,7 @@ impl Sim {
             // The member may not have heard yet that a standby was promoted.
             let mut owned = client.owned.clone();
             take(&mut owned.standby, &has.active_sets());
-            assert!(has.contains_all(&owned), "seed {}: {} owns {:?} of {has:?}", self.seed, client.id, client.owned);
+            assert!(has.contains_all(&owned), "seed {}: {} owns {:?} but was assigned {has:?}", self.seed, client.id, client.owned);
         }
     }
 
@@ -228,7 +228,7 @@ fn no_process_has_a_task_twice(group: &StreamsGroup, seed: u64) {
         // A demoted task has both roles until its member reports the change.
         take(&mut has.standby, &member.pending_revocation.active_sets());
         for task in ids(&has.active_sets()).chain(ids(&has.standby)) {
-            assert!(seen.insert((member.process_id.clone(), task.clone())), "seed {seed}: {task:?} twice in {}", member.process_id);
+            assert!(seen.insert((member.process_id.clone(), task.clone())), "seed {seed}: {task:?} is assigned twice in process {}", member.process_id);
         }
     }
 }

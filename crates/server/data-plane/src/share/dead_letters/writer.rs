@@ -84,7 +84,7 @@ impl Writer {
     /// Fails unless the coordinator still has the state that was loaded, and drops an outdated copy.
     async fn check_not_reset(&self, loaded: &Arc<LoadedShare>) -> Result<(), String> {
         let was_reset = self.was_reset(loaded).await.map_err(ShareError::from);
-        if !was_reset.map_err(|error| format!("its state cannot be read: {error}"))? {
+        if !was_reset.map_err(|error| format!("failed to read the share partition state: {error}"))? {
             return Ok(());
         }
         let (group_id, source, reason) = (&loaded.key.group_id, loaded.partition.topic_partition(), "its offsets were reset or deleted");

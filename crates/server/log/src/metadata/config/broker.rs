@@ -10,9 +10,9 @@ use super::Validator::{
 };
 use super::{Definition, define, no_default, required};
 
-const BUILT_IN: &str = "the stores and the list of segments are built in";
+const BUILT_IN: &str = "the remote storage and metadata managers are built in";
 const UNREAD: &str = "Kafka does not read it either";
-pub(super) const LZ4_LEVEL: &str = "lz4 has one strength here, its fastest";
+pub(super) const LZ4_LEVEL: &str = "ottla supports only the fastest lz4 level";
 pub(super) const PREALLOCATE: &str = "files grow as they are written";
 const THREADS: &str = "all work is shared by as many threads as there are processors";
 const LINGER: &str = "concurrent records are written together, without lingering";
@@ -126,7 +126,7 @@ pub(super) const BROKER: &[Definition] = &[
     define("queued.max.requests", Int, "500", AtLeast(1), High).ignored("each connection has one request at a time, and none waits in a queue; queued.max.request.bytes limits their memory"),
     define("queued.max.request.bytes", Long, "-1", Any, Medium),
     define("num.network.threads", Int, "3", AtLeast(1), High).cluster_wide().harmless(THREADS),
-    define("controller.socket.timeout.ms", Int, "30000", Any, Medium).harmless("it is always 30 seconds"),
+    define("controller.socket.timeout.ms", Int, "30000", Any, Medium).harmless("the value is fixed at 30 seconds"),
     define("default.replication.factor", Int, "1", Any, Medium),
     define("replica.lag.time.max.ms", Long, "30000", Any, High),
     define("replica.socket.timeout.ms", Int, "30000", Any, High),
@@ -259,8 +259,8 @@ pub(super) const BROKER: &[Definition] = &[
     define("log.message.timestamp.type", String, "CreateTime", OneOf(&["CreateTime", "LogAppendTime"]), Medium).cluster_wide(),
     define("log.message.timestamp.before.max.ms", Long, "9223372036854775807", AtLeast(0), Medium).cluster_wide(),
     define("log.message.timestamp.after.max.ms", Long, "3600000", AtLeast(0), Medium).cluster_wide(),
-    no_default("create.topic.policy.class.name", Class, Any, Low).refused("topics would be created without asking it, since ottla loads no Java classes (its topic.policy.* settings have the usual rules)"),
-    no_default("alter.config.policy.class.name", Class, Any, Low).refused("configs would change without asking it, since ottla loads no Java classes (its topic.policy.* settings have the usual rules)"),
+    no_default("create.topic.policy.class.name", Class, Any, Low).refused("topic creation would bypass this policy, since ottla loads no Java classes (its topic.policy.* settings have the usual rules)"),
+    no_default("alter.config.policy.class.name", Class, Any, Low).refused("config changes would bypass this policy, since ottla loads no Java classes (its topic.policy.* settings have the usual rules)"),
     define("log.dir.failure.timeout.ms", Long, "30000", AtLeast(1), Low).harmless("a broker reports the failure until the controller answers"),
     define("log.initial.task.delay.ms", Long, "30000", AtLeast(0), Low).internal(),
     define("group.share.delivery.count.limit", Int, "5", Between(2, 10), Medium),
@@ -274,8 +274,8 @@ pub(super) const BROKER: &[Definition] = &[
     define("group.share.min.partition.max.record.locks", Int, "100", Between(100, 2000), Medium),
     define("share.fetch.purgatory.purge.interval.requests", Int, "1000", Any, Medium).harmless("a delayed request is purged as soon as it completes"),
     define("group.share.max.share.sessions", Int, "2000", AtLeast(1), Medium),
-    define("group.share.persister.class.name", String, "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, Medium).internal().refused("the state of share groups would be kept elsewhere, since ottla loads no Java classes"),
-    define("group.share.dlq.manager.class.name", String, "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, Medium).internal().refused("dead letters would go elsewhere, since ottla loads no Java classes"),
+    define("group.share.persister.class.name", String, "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, Medium).internal().refused("share group state would not use this persister, since ottla loads no Java classes"),
+    define("group.share.dlq.manager.class.name", String, "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, Medium).internal().refused("dead-letter records would bypass this class, since ottla loads no Java classes"),
     define("share.coordinator.state.topic.num.partitions", Int, "50", AtLeast(1), High),
     define("share.coordinator.state.topic.replication.factor", Short, "3", AtLeast(1), High),
     define("share.coordinator.state.topic.min.isr", Short, "2", AtLeast(1), High),
@@ -328,7 +328,7 @@ pub(super) const BROKER: &[Definition] = &[
     define("replication.quota.window.size.seconds", Int, "1", AtLeast(1), Low).harmless("the replication rate is always measured over the last 11 seconds"),
     define("alter.log.dirs.replication.quota.window.size.seconds", Int, "1", AtLeast(1), Low).harmless("replicas that move to another directory are throttled without windows"),
     define("controller.quota.window.size.seconds", Int, "1", AtLeast(1), Low),
-    no_default("client.quota.callback.class", Class, Any, Low).refused("clients would have other quotas than it gives them, since ottla loads no Java classes"),
+    no_default("client.quota.callback.class", Class, Any, Low).refused("this quota callback would not be applied, since ottla loads no Java classes"),
     define("connections.max.reauth.ms", Long, "0", Any, Medium),
     define("sasl.server.max.receive.size", Int, "524288", Any, Medium),
     no_default("security.providers", String, Any, Low).harmless("ottla has its own cryptography"),

@@ -46,13 +46,13 @@ pub fn warning_of_secret(name: &str, text: &str, properties: &BTreeMap<String, S
 fn controller_warning(broker: &str, name: &str, text: &str) -> Option<String> {
     // A reference can have another value on each node, and can change without a record, so an election
     // that relied on it could lose records.
-    let unresolved = |effect: &str| Some(format!("the controller resolves no reference, so it {effect}; set {name} to a plain value"));
+    let unresolved = |effect: &str| Some(format!("the controller does not resolve config provider references, so it {effect}; set {name} to a plain value"));
     match name {
         UNCLEAN_ELECTION if !broker.is_empty() => {
-            Some(format!("{name} counts only while node {broker} is the active controller; set it for all brokers, or on the topics"))
+            Some(format!("{name} applies only while node {broker} is the active controller; set it for all brokers, or on the topics"))
         }
-        UNCLEAN_ELECTION if is_reference(text) => unresolved("treats this one as false"),
-        MIN_ISR if is_reference(text) => unresolved("keeps no eligible leader replicas, and Apache Kafka's replaces no dead leader"),
+        UNCLEAN_ELECTION if is_reference(text) => unresolved("treats this config as false"),
+        MIN_ISR if is_reference(text) => unresolved("keeps no eligible leader replicas, and an Apache Kafka controller does not replace failed leaders"),
         _ => None,
     }
 }

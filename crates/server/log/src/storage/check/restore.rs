@@ -23,7 +23,7 @@ use crate::storage::{fs, log_dirs, partition_metadata};
 #[doc(hidden)]
 pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     let refusal = |reason: String| StorageError::new(stray, io::Error::other(reason));
-    let named = TruncatedRecords::partition_of(stray).ok_or_else(|| refusal("it has no records that a follower has cut".to_owned()))?;
+    let named = TruncatedRecords::partition_of(stray).ok_or_else(|| refusal("the directory contains no records truncated by a follower".to_owned()))?;
     let cut = TruncatedRecords::read(stray)?;
     // The name of the directory can be a shortened one.
     let is_its = |log: &&CheckedLog| {
@@ -47,7 +47,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     if log.earliest_start() < first_offset.min(local_start) && log.epoch_of(local_start - 1).is_some() {
         if first_offset < local_start {
             let reason =
-                format!("offset {first_offset} of the log is in tiered storage by now; kafka-dump-log can still print the cut records");
+                format!("offset {first_offset} of the log is in tiered storage by now; kafka-dump-log can still print the truncated records");
             return Err(refusal(reason));
         }
         log.set_tier_config(Some(TierConfig::default()))?;
@@ -55,7 +55,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     let follows =
         first_offset <= log.log_start_offset() || cut.previous_epoch < 0 || log.epoch_of(first_offset - 1) == Some(cut.previous_epoch);
     if first_offset > log.log_end_offset() || !follows {
-        return Err(refusal(format!("the log lacks the records before offset {first_offset}; restore those that were cut there first")));
+        return Err(refusal(format!("the log lacks the records before offset {first_offset}; restore the earlier truncation first")));
     }
 
     // No checkpoint may cover the offsets that are about to change.

@@ -33,7 +33,7 @@ impl RemoteEnd {
         let mut epochs = remote_epochs(&self.leader_epoch_checkpoint).map_err(|problem| wrong("epoch file", &problem))?;
         epochs.retain(|&(_, start)| start < self.next_offset);
         if epochs.first().is_none_or(|&(epoch, start)| epoch < 0 || start < 0) {
-            return Err(wrong("epoch file", "its epochs are missing or negative"));
+            return Err(wrong("epoch file", "leader epochs are missing or negative"));
         }
         epochs.reverse();
         epochs.dedup_by_key(|entry| entry.1);
@@ -48,7 +48,7 @@ pub fn remote_epochs(content: &[u8]) -> Result<Vec<(i32, i64)>, String> {
     if !content.ends_with(b"\n") || content.split_inclusive(|byte| *byte == b'\n').count() < 2 {
         return Err("it is truncated".to_owned());
     }
-    if epochs_ascend(&epochs) { Ok(epochs) } else { Err("its epochs are out of order".to_owned()) }
+    if epochs_ascend(&epochs) { Ok(epochs) } else { Err("leader epochs are out of order".to_owned()) }
 }
 
 /// Returns whether the epochs rise, and their first offsets do not fall.

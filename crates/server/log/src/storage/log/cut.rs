@@ -62,7 +62,8 @@ impl Log {
         let cut = TruncatedRecords { topic_id: self.topic_id(), first_offset, previous_epoch, high_watermark };
         write(&stray, &pieces, &cut).inspect_err(|_| drop(fs::remove_dir_all(&stray)))?;
         tracing::error!(
-            "{}: cutting offsets {first_offset} to {}, which were committed; they are kept in {}, and ottla check says how to restore them",
+            "{}: truncating committed offsets {first_offset} to {}; the records are kept in {}, and ottla check says how to restore \
+             them",
             self.topic_partition,
             high_watermark - 1,
             stray.display()

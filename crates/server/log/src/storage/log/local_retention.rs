@@ -104,7 +104,7 @@ impl Log {
         }
         fs::sync_dir(&self.dir())?;
         let local_start = segments[count].base_offset();
-        tracing::info!(topic_partition = %self.topic_partition, count, local_start, "deleting segments that are uploaded");
+        tracing::info!(topic_partition = %self.topic_partition, count, local_start, "deleting local copies of uploaded segments");
         self.tier.set_sheds_damage(false);
         self.remove_oldest(writer, segments[..count].to_vec())
     }

@@ -36,7 +36,7 @@ pub trait Source: std::fmt::Display {
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     /// Only a new copy of the whole log can repair it.
-    #[error("the other replicas' batches do not fit in its place")]
+    #[error("the other replicas' batches do not fit the corrupt byte range")]
     NeedsRebuild,
     /// No other replica can supply the batches now.
     #[error("{0}")]
@@ -251,5 +251,5 @@ impl Log {
 }
 
 fn has_changed() -> RepairError {
-    RepairError::Failed("the log has changed meanwhile".to_owned())
+    RepairError::Failed("the log changed during the repair".to_owned())
 }

@@ -66,7 +66,8 @@ impl LogDirs {
         let end_offset = self.log(topic_partition).map_or(0, |log| log.log_end_offset());
         if end_offset < recovery_point && !self.has_offline_directory() && self.previous_broker_epoch.swap(-1, Ordering::AcqRel) >= 0 {
             tracing::warn!(
-                "{topic_partition} ends at {end_offset} and ended at {recovery_point}, so the last stop does not count as clean"
+                "{topic_partition} ends at offset {end_offset} but its recovery point is {recovery_point}, so the last stop does not \
+                 count as clean"
             );
             // Loading has lowered the recovery point, so a later start could not tell.
             self.forget_clean_shutdown();

@@ -196,7 +196,7 @@ impl LogDirs {
                 false
             }
             Err(error @ (CleanError::Unreadable { .. } | CleanError::TooLarge { .. })) => {
-                tracing::error!(%topic_partition, %error, "the log cannot be compacted; it is left alone until a restart");
+                tracing::error!(%topic_partition, %error, "failed to compact the log; skipping it until a restart");
                 log.cleaning().mark_uncleanable();
                 false
             }

@@ -152,12 +152,12 @@ impl LogDirs {
                 futures.push((path, topic_partition));
             } else if TruncatedRecords::partition_of(&path).is_some() {
                 tracing::warn!(
-                    "{} has committed records that were cut from their log; ottla check says how to restore them",
+                    "{} contains committed records that were truncated from their log; ottla check says how to restore them",
                     path.display()
                 );
                 dir.health.cut_records().push(path);
             } else if name.ends_with(STRAY_DIR_SUFFIX) || name.ends_with(FUTURE_DIR_SUFFIX) {
-                tracing::warn!(path = %path.display(), "leaving a stray or unfinished replica alone");
+                tracing::warn!(path = %path.display(), "skipping a stray or unfinished replica directory");
             } else if let Some(topic_partition) = parse_topic_partition_name(&path) {
                 found.push((path, topic_partition));
             } else {

@@ -40,7 +40,7 @@ pub enum MoveError {
     Offline,
     #[error("the log directory is cordoned")]
     Cordoned,
-    #[error("the name of the topic is too long for a directory that is marked as future")]
+    #[error("the topic name is too long for a future replica directory")]
     NameTooLong,
     #[error("there is no replica of the partition here")]
     NoReplica,
@@ -204,7 +204,7 @@ impl LogDirs {
         let Some(future) = self.end_move(topic_partition) else { return Ok(()) };
         let dir = &self.dirs[future.dir];
         let path = dir.path.join(unique_dir_name(topic_partition, STRAY_DIR_SUFFIX));
-        tracing::warn!(%topic_partition, path = %path.display(), "the replica that was being moved is gone; setting its copy aside");
+        tracing::warn!(%topic_partition, path = %path.display(), "the source replica of a move is missing; marking the future replica as stray");
         dir.health.check().and_then(|()| future.log.set_aside(&path))
     }
 
@@ -236,7 +236,7 @@ impl LogDirs {
         if directory != Some(self.dirs[future.dir].id) || future.log.topic_id() != Some(topic_id) {
             return self.mark_future_stray(topic_partition);
         }
-        tracing::warn!(%topic_partition, "the replica that was being moved is gone; its copy replaces it");
+        tracing::warn!(%topic_partition, "the source replica of a move is missing; promoting the future replica");
         self.install(topic_partition, &future, None).map(drop)
     }
 
@@ -248,7 +248,7 @@ impl LogDirs {
             return Ok(None);
         }
         if !self.is_online(&future) {
-            tracing::warn!(%topic_partition, "the replica stays where it is, because the directory of its copy is offline");
+            tracing::warn!(%topic_partition, "cancelling the replica move: the destination log directory is offline");
             self.end_move(topic_partition);
             return Ok(None);
         }

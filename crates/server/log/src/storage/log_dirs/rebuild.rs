@@ -77,7 +77,7 @@ impl LogDirs {
         // The copy must not take the last space from the other logs.
         let (needed, available) = (log.size_bytes() + log.size_bytes() / 4, fs::space(dir)?.1);
         if needed > available {
-            return Err(failed(format_args!("a new copy needs {needed} bytes in {}, which has {available}", dir.display())));
+            return Err(failed(format_args!("rebuilding the log needs {needed} bytes in {}, but only {available} are free", dir.display())));
         }
         // It does not get the directory's checkpoints, whose entries for the partition are the log's.
         let path = dir.join(unique_dir_name(topic_partition, DELETE_DIR_SUFFIX));
@@ -106,7 +106,7 @@ impl Rebuild<'_> {
             if current.local_log_start_offset() != backfill.end
                 || current.config().cleanup_policy.compact != copy.config().cleanup_policy.compact
             {
-                return Err(failed("the log has changed meanwhile"));
+                return Err(failed("the log changed during the rebuild"));
             }
             if fs::space(&copy.dir())?.1 < MIN_FREE_BYTES {
                 return Err(failed("the disk has too little space for a new copy of the log"));
@@ -144,7 +144,7 @@ impl Rebuild<'_> {
         if current.damage().iter().any(|damage| damage.offsets.end > offset) {
             return Ok(false);
         }
-        tracing::warn!("{}: the other replica is damaged too; using this log from offset {offset} on", current.topic_partition());
+        tracing::warn!("{}: the other replica is damaged too; copying from the local log from offset {offset}", current.topic_partition());
         self.own_from.set(Some(offset));
         Ok(true)
     }
@@ -202,7 +202,7 @@ impl Rebuild<'_> {
         let _turn = dirs.moves.turn();
         let is_current = dirs.log(topic_partition).is_some_and(|log| Arc::ptr_eq(&log, current) && !log.is_frozen());
         if !is_current || current.truncations() != self.truncations || self.copy.log.log_end_offset() != current.log_end_offset() {
-            return Err(failed("the log has changed meanwhile"));
+            return Err(failed("the log changed during the rebuild"));
         }
         self.flush()?;
         let _paused = current.cleaning().abort_and_pause();

@@ -38,7 +38,7 @@ impl LogDirs {
         let strays: Vec<HostedLog> = self.hosted().values().filter(|hosted| !is_expected(&hosted.log)).cloned().collect();
         for stray in strays {
             self.hosted_mut().remove(stray.log.topic_partition());
-            self.rename_as_stray(&stray, "the cluster expects no replica of its topic here");
+            self.rename_as_stray(&stray, "no replica of the topic is assigned to this broker");
         }
         self.pause_cleaning_of_moves();
     }
@@ -96,7 +96,7 @@ impl LogDirs {
         let from = stray.log.dir();
         // If this fails, the directory is offline, and the next start finds the log again.
         if let Ok(to) = self.rename_aside(stray, STRAY_DIR_SUFFIX) {
-            tracing::warn!("set {} aside as {}, because {reason}", from.display(), to.display());
+            tracing::warn!("renamed stray log {} to {}, because {reason}", from.display(), to.display());
         }
     }
 }

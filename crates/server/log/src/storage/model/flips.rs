@@ -121,7 +121,7 @@ impl Model {
                 return batches;
             }
         }
-        panic!("the file was not what was written before either");
+        panic!("the file differed from the written data even before the bit flip");
     }
 
     fn flip_in_a_log(&mut self, flip: &Flip, batches: &[Located]) {
@@ -158,7 +158,7 @@ impl Model {
             let end = log.log_end_offset();
             assert!(
                 end <= base_offset || end == self.expected.checkpointed_start,
-                "byte {field} of the batch at {base_offset}, and it ends at {end}"
+                "flipped byte {field} of the batch at {base_offset}; the log ends at {end}"
             );
             self.high_watermark = self.high_watermark.clamp(log.log_start_offset(), end);
             log.update_high_watermark(self.high_watermark);
@@ -253,13 +253,13 @@ fn only_this_batch_is_corrupt(model: &Model, log: &Log, field: usize, corrupt: &
         let before = offset;
         for batch in Batches::new(&bytes_of(&read.records)).map_while(Result::ok) {
             if batch.verify_crc().is_err() {
-                assert!(field < 21 || batch.header().base_offset == corrupt.base_offset, "another batch is corrupt");
+                assert!(field < 21 || batch.header().base_offset == corrupt.base_offset, "a batch other than the flipped one is corrupt");
                 // A consumer stops here, or seeks beyond the batch.
                 offset = offset.max(corrupt.next_offset());
                 break;
             }
             let written = records(&batch).all(|record| model.written.was_ever(&record));
-            assert!(written, "what was never written is served");
+            assert!(written, "a read returned data that was never written");
             offset = batch.header().next_offset();
         }
         if offset == before {

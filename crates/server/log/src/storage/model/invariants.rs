@@ -34,7 +34,7 @@ impl LogContent {
             for batch in Batches::new(&bytes).map_while(Result::ok) {
                 batch.verify_crc().expect("whole");
                 let header = *batch.header();
-                assert!(header.last_offset() >= offset, "a batch comes twice or late");
+                assert!(header.last_offset() >= offset, "duplicate or out-of-order batch");
                 found.records.extend(records(&batch).filter(|record| record.offset >= start));
                 found.batches.push(header);
                 offset = header.next_offset();
@@ -119,7 +119,7 @@ fn nothing_never_written_appears(model: &Model, found: &LogContent) {
 fn nothing_synced_is_lost(model: &Model, expected: &Expected, found: &LogContent) {
     for record in found.records.iter().filter(|record| record.offset < expected.synced_end) {
         let last = model.written.last(record.offset).expect("written");
-        assert!(record.is(last), "offset {}: {last:?} was synced, {record:?} is there", record.offset);
+        assert!(record.is(last), "offset {}: expected synced record {last:?}, found {record:?}", record.offset);
     }
 }
 
@@ -184,7 +184,7 @@ fn epochs_agree_with_the_log(model: &Model, log: &Log, found: &LogContent) {
     // No epoch may have begun in the part that was cut off.
     if let Some(last) = found.batches.last().filter(|header| header.last_offset() >= model.began_at) {
         let epoch = last.partition_leader_epoch;
-        assert_eq!(log.end_offset_for_epoch(epoch), Some((epoch, log.log_end_offset())), "the end of the last epoch");
+        assert_eq!(log.end_offset_for_epoch(epoch), Some((epoch, log.log_end_offset())), "wrong end offset for the last leader epoch");
     }
 }
 
@@ -204,7 +204,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
             let left = found.batches.iter().rfind(|header| header.producer_id == *producer_id && !header.is_control());
             let has_lost_newest = model.is_compacted() && model.written.ever_wrote_after(*producer_id, *offset);
             let is_replayed = has_lost_newest && !is_in_log && left.is_some_and(|header| header.last_sequence() == *sequence);
-            assert!(sequence == expected || is_replayed, "producer {producer_id} is at {sequence}, not {expected}");
+            assert!(sequence == expected || is_replayed, "producer {producer_id} has sequence {sequence}, expected {expected}");
         }
     }
     // The log may have forgotten batches that were deleted and came back with a crash.
@@ -233,8 +233,8 @@ fn last_stable_offset_precedes_open_transactions(model: &Model, log: &Log, trans
         }
     }
     let stable = log.last_stable_offset();
-    assert!((lowest..=highest).contains(&stable), "{stable} is not of {lowest}..={highest}");
-    assert!(log.cleaning().cleaned_to().is_none_or(|cleaned_to| cleaned_to <= highest), "undecided data was compacted");
+    assert!((lowest..=highest).contains(&stable), "last stable offset {stable} is outside {lowest}..={highest}");
+    assert!(log.cleaning().cleaned_to().is_none_or(|cleaned_to| cleaned_to <= highest), "records of an open transaction were compacted");
 }
 
 type ReadCommitted = [(i64, String, Option<String>)];
@@ -289,7 +289,7 @@ fn a_young_tombstone_is_there(model: &Model, log: &Log, found: &LogContent, tran
 fn an_open_transaction_is_whole(log: &Log, found: &LogContent, transactions: &Transactions) {
     for transaction in transactions.all.iter().filter(|transaction| transaction.marker.is_none()) {
         for offset in transaction.offsets.iter().filter(|offset| **offset >= log.log_start_offset()) {
-            assert!(found.has(*offset), "{offset} of an open transaction is gone");
+            assert!(found.has(*offset), "offset {offset} of an open transaction is missing");
         }
     }
 }

@@ -409,7 +409,7 @@ fn histories_on_a_failing_disk() {
     });
     if is_usual {
         assert_injected(&FAULTS);
-        assert!(refused > HISTORIES / 10, "only {refused} steps found no space");
+        assert!(refused > HISTORIES / 10, "only {refused} steps hit a full disk");
     }
 }
 

@@ -126,7 +126,7 @@ fn a_corrupt_index_entry_does_not_affect_reads() {
             let log = Log::open(LogOptions { recovery_point: 5, had_clean_shutdown: true, ..fixture.options() }).expect("opened");
             log.update_high_watermark(5);
             let offsets: Vec<i64> = committed(&log, 1).iter().map(|(offset, ..)| *offset).collect();
-            assert_eq!(offsets, [0, 1, 2, 3, 4], "bit {bit} of byte {byte}");
+            assert_eq!(offsets, [0, 1, 2, 3, 4], "after flipping bit {bit} of byte {byte}");
         }
     }
 }

@@ -256,7 +256,7 @@ impl Replica {
         let log = self.log();
         let points = checkpoint::read_offsets(&log.dir().with_file_name(RECOVERY_POINT_CHECKPOINT)).expect("read");
         let point = points.get(&topic_partition()).copied().unwrap_or(0);
-        assert!(point <= log.recovery_point(), "{}\nthe file says {point}: {log:?}", self.event_log.join("\n"));
+        assert!(point <= log.recovery_point(), "{}\nthe checkpointed recovery point is {point}: {log:?}", self.event_log.join("\n"));
     }
 }
 

@@ -69,7 +69,7 @@ impl Segment {
                     let overlaps = matches!(error, BatchError::InvalidBatch(_));
                     let position = if overlaps && let Some(late) = late { late } else { position };
                     is_state_valid = !(overlaps && late.is_some());
-                    tracing::warn!(path = %self.path().display(), position, %error, "found an invalid batch; the log is cut here");
+                    tracing::warn!(path = %self.path().display(), position, %error, "found an invalid batch; truncating the log here");
                     break position;
                 }
             };
@@ -149,7 +149,7 @@ impl Segment {
             Ok(())
         } else {
             let (first, last) = (header.base_offset, header.last_offset());
-            Err(BatchError::InvalidBatch(format!("offsets {first} to {last} do not follow {next_offset}")))
+            Err(BatchError::InvalidBatch(format!("batch offsets {first} to {last} are invalid for next offset {next_offset}")))
         }
     }
 

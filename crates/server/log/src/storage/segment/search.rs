@@ -113,7 +113,7 @@ impl Segment {
             if matches!(headers.peek()?, NextHeader::Batch(located) if is_right(&located.header)) {
                 return Ok(Some(headers));
             }
-            tracing::debug!(path = %self.path().display(), position, offset, "an index entry is wrong, or its batch is being cut off");
+            tracing::debug!(path = %self.path().display(), position, offset, "an index entry is invalid, or its batch is being truncated");
         }
         Ok(None)
     }

@@ -131,7 +131,7 @@ impl Segment {
             if fault.is_unreadable {
                 damage::announce(self.path(), position, format_args!("({problem}); writing it again from memory"));
             } else {
-                tracing::warn!("{path} reads wrong from its disk at byte {position} ({problem}); writing it again from memory");
+                tracing::warn!("{path} is corrupt on disk at byte {position} ({problem}); writing it again from memory");
             }
             self.write_again(position..verified.position)?;
         }

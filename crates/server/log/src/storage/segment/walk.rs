@@ -71,7 +71,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
         };
         let batch_end = at.position + header.size_bytes() as u64;
         if batch_end > self.end.position {
-            return fault(at, "the batch's length is impossible");
+            return fault(at, "the batch length is invalid");
         }
         if batch_end <= verified_to && self.checksum(at.position + CHECKSUM_BEGINS, batch_end)? != Some(header.crc) {
             return fault(at, "the batch's checksum is wrong");

@@ -68,7 +68,7 @@ fn launch(file: &Path) -> anyhow::Result<()> {
         Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
         None => error.into(),
     })?;
-    let program = ottla_wire::internal::process::program().context("cannot find this program")?;
+    let program = ottla_wire::internal::process::program().context("cannot find the current executable")?;
     let others = format::other_nodes(&config, variables)?;
     format::if_new(&program, file, &config, variables, others.as_deref())?;
     if let Err(error) = health::note_addresses(file, &config) {

@@ -33,7 +33,7 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
     let (peers, followed) = (Peer::all(broker, partition), partition.leader_to_follow());
     let source = match leads {
         true => longest(peers, own_start)?,
-        false => Some(peers.into_iter().find(|it| followed.is_some_and(|(id, _)| id == it.id)).ok_or_else(|| failed("it has no leader"))?),
+        false => Some(peers.into_iter().find(|it| followed.is_some_and(|(id, _)| id == it.id)).ok_or_else(|| failed("the partition has no leader"))?),
     };
     let Some(source) = source else { return Ok(()) };
     let local_start = || match source.offsets().map_err(RepairError::NoSource)? {
@@ -58,7 +58,7 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
     rebuild.catch_up(|| broker.is_stopping())?;
     // A non-tiered leader has already reported a later log start to its clients.
     if !drains && partition.leader_to_follow().is_none() {
-        return Err(failed("it no longer follows"));
+        return Err(failed("this replica is no longer a follower"));
     }
     partition.replace_log(|| rebuild.finish().map(Some))?;
     broker.replicas.share_syncs(partition);

@@ -229,7 +229,7 @@ async fn stop_sequentially(mut running: BTreeMap<u16, Pid>, happened: &mut Unbou
 /// Starts a node's process in a process group of its own, because Ctrl-C would stop all nodes at
 /// once otherwise. It ends with this process, whose end closes its standard input.
 fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>) -> anyhow::Result<Pid> {
-    let program = ottla_wire::internal::process::program().context("cannot find this program")?;
+    let program = ottla_wire::internal::process::program().context("cannot find the current executable")?;
     let mut command = Command::new(program);
     command.arg("serve").arg("--config").arg(node.properties_file()).arg("--until-stdin-ends").args(options.args_for_nodes());
     if let Some(topics) = &options.topics {

@@ -60,7 +60,7 @@ type Rewritten = SqlResult<(&'static str, Vec<Expr>)>;
 
 fn extract(parser: &mut Parser<'_>) -> Rewritten {
     if !matches!(parser.peek().kind, TokenKind::Word | TokenKind::String | TokenKind::QuotedName) {
-        return Err(parser.expected("a part of a time, such as YEAR"));
+        return Err(parser.expected("a date or time field, such as YEAR"));
     }
     let part = parser.advance();
     parser.advance();

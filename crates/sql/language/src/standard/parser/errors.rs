@@ -31,8 +31,8 @@ const UNSUPPORTED: &[(&[&str], &str, &str)] = &[
     (&["GLOB"], "GLOB", PATTERN_INSTEAD),
     (&["->>"], "The operator ->>", "Write column.field, or EXTRACTJSONFIELD(text, '$.field') for JSON in a text."),
     (&["COLLATE"], "COLLATE", "To ignore case, compare or sort by LOWER(text)."),
-    (&["FOR", "UPDATE"], "FOR UPDATE", "Leave it out, because a query locks nothing."),
-    (&["FOR", "SHARE"], "FOR SHARE", "Leave it out, because a query locks nothing."),
+    (&["FOR", "UPDATE"], "FOR UPDATE", "Remove the locking clause: queries take no locks."),
+    (&["FOR", "SHARE"], "FOR SHARE", "Remove the locking clause: queries take no locks."),
     (&["INTO"], "SELECT INTO", "To store a result, write CREATE STREAM name AS SELECT."),
     (&["TABLESAMPLE"], "TABLESAMPLE", SAMPLE_INSTEAD),
     (&["USING", "SAMPLE"], "USING SAMPLE", SAMPLE_INSTEAD),
@@ -84,7 +84,7 @@ pub(super) fn unexpected_because(parser: &Parser<'_>, what: &str, cause: &str) -
     let token = parser.peek();
     let found = match token.kind {
         _ if parser.is_at_end() => "the end of the query".to_owned(),
-        TokenKind::Unterminated => "text that does not end".to_owned(),
+        TokenKind::Unterminated => "an unterminated token".to_owned(),
         TokenKind::Unknown if !token.text.starts_with(|only: char| only.is_ascii_graphic() || only.is_alphanumeric()) => {
             token.text.chars().map(|only| format!("U+{:04X}", u32::from(only))).collect()
         }
@@ -106,7 +106,7 @@ pub(super) fn invalid(place: Span, problem: &str) -> SqlError {
 }
 
 pub(super) fn too_deep(place: Span) -> SqlError {
-    let levels = "each operator of a chain such as a + b + c, each join and each UNION is one";
+    let levels = "each join, each UNION and each operator in a + b + c adds a level";
     invalid(place, &format!("Statement is too large to parse. A query may have {MAX_DEPTH} levels, and {levels}."))
 }
 
@@ -127,7 +127,7 @@ fn unclosed_quote(parser: &Parser<'_>) -> Option<String> {
     let place = line_and_column(last.place);
     Some(match &last.text[..1] {
         "/" => format!("The comment at {place} has no closing */."),
-        quote => format!("The quote {quote} at {place} is not closed, or one before it is missing."),
+        quote => format!("The quote {quote} at {place} is not closed, or an earlier quote is missing."),
     })
 }
 
@@ -190,7 +190,7 @@ fn misplaced_token(parser: &Parser<'_>, what: &str) -> Option<String> {
             TEXT_IN_SINGLE_QUOTES
         }
         TokenKind::String if follows(&["AS", ".", "->"]) => "Single quotes enclose a text. Write a name without quotes, or in backquotes.",
-        TokenKind::Unknown if token.text.starts_with(char::is_alphabetic) => "Write a name with such letters in backquotes.",
+        TokenKind::Unknown if token.text.starts_with(char::is_alphabetic) => "Put names with special characters in backquotes.",
         TokenKind::Word if token.is("SELECT") && what.contains("expression") => "A subquery needs parentheses of its own.",
         TokenKind::Word if token.is("EMIT") => "Only the outermost query can have EMIT, before its LIMIT.",
         TokenKind::Word if is_clause && what.contains("clause") => {

@@ -53,7 +53,7 @@ fn named_window(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
     };
     let (place, next) = (parser.advance().place, parser.position);
     if parser.standard.partners[opening].is_some_and(|closing| (opening..=closing).contains(&next)) {
-        return Err(invalid(place, "A window cannot be defined by itself."));
+        return Err(invalid(place, "A window definition cannot reference itself."));
     }
     parser.position = opening;
     let over = definition(parser)?;

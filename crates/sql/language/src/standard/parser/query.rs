@@ -223,8 +223,8 @@ fn row_count(parser: &mut Parser<'_>) -> SqlResult<u64> {
             parser.advance();
             Ok(count.unsigned_abs())
         }
-        Err(_) if token.is("-") => Err(unexpected_because(parser, WHAT, "It must not be negative.")),
-        Err(_) if token.kind == TokenKind::Integer => Err(unexpected_because(parser, WHAT, "It must fit into a BIGINT.")),
+        Err(_) if token.is("-") => Err(unexpected_because(parser, WHAT, "The row count must not be negative.")),
+        Err(_) if token.kind == TokenKind::Integer => Err(unexpected_because(parser, WHAT, "The row count must fit into a BIGINT.")),
         Err(_) => Err(parser.expected(WHAT)),
     }
 }

@@ -104,7 +104,7 @@ pub(crate) fn named_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
         }
         (Some(SqlType::Time | SqlType::Timestamp), Some(..FRACTION_DIGITS)) => Err(unsupported(
             place,
-            "A time with fewer digits than milliseconds",
+            "A time precision of fewer than 3 fractional digits",
             "Leave out the number, and use DATE_TRUNC('second', time).",
         )),
         (Some(time @ (SqlType::Time | SqlType::Timestamp)), _) => with_zone(parser, time, start),
@@ -113,7 +113,7 @@ pub(crate) fn named_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
 }
 
 fn text_with_length(place: Span, length: i64) -> SqlError {
-    unsupported(place, "A text type with a length", &format!("Write TEXT, and LEFT(text, {length}) to cut it."))
+    unsupported(place, "A text type with a length", &format!("Use TEXT, and LEFT(text, {length}) to truncate."))
 }
 
 fn parameters(parser: &mut Parser<'_>) -> SqlResult<Vec<i64>> {

@@ -94,7 +94,7 @@ impl BalancerLoop {
                 Ok(pause) => pause,
                 Err(error) if is_permanent(&error) || failures == RETRIES || !self.has_set_rates => return Err(error),
                 Err(error) => {
-                    session.warn(format_args!("a round failed and will be retried: {}", one_line(&error)));
+                    session.warn(format_args!("a rebalance round failed and will be retried: {}", one_line(&error)));
                     failures += 1;
                     sleep(BUSY_INTERVAL).await;
                     continue;
@@ -138,7 +138,7 @@ impl BalancerLoop {
                     let line = one_line(&error);
                     if told.as_ref() != Some(&line) {
                         self.progress.hide();
-                        session.warn(format_args!("a round failed and will be retried: {line}"));
+                        session.warn(format_args!("a rebalance round failed and will be retried: {line}"));
                     }
                     told = Some(line);
                     sleep(BUSY_INTERVAL).await;

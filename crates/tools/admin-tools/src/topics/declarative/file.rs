@@ -132,7 +132,7 @@ fn validate(path: &str, raw: RawTopic) -> Result<TopicSpec, Failure> {
     }
     let config = |(name, value): (String, Spanned<Option<String>>)| {
         let line = value.defined.line();
-        let missing = || Failure::new(format!("{} has no value", excerpt(&name))).advise("set one, or remove the key");
+        let missing = || Failure::new(format!("{} has no value", excerpt(&name))).advise("set a value, or remove the key");
         let value = value.value.ok_or_else(missing).and_then(|value| units::resolve(&name, value.trim()));
         value.map(|value| (name, ConfigSpec { value, line })).map_err(|failure| at_line(path, line, failure))
     };

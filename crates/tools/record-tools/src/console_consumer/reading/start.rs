@@ -85,7 +85,7 @@ impl ReadLoop<'_> {
             match (&self.request.source, found) {
                 (_, Some(FoundPartitions { absent: Some(TopicPartition { topic, partition }), .. })) if !self.compat => {
                     let failure = Failure::new(format!("topic '{topic}' has no partition {partition}"));
-                    return Err(EndReason::Failed(failure.advise("they are counted from 0").into()));
+                    return Err(EndReason::Failed(failure.advise("partitions are numbered from 0").into()));
                 }
                 (_, Some(found)) if !found.all.is_empty() => {
                     if !found.leaderless.is_empty() {

@@ -54,7 +54,7 @@ impl Stream {
             line: 1,
             is_after_return: false,
             max_record_bytes,
-            size_advice: "raise it with --command-property",
+            size_advice: "raise the limit with --command-property",
             has_warned_of_encoding: false,
             batch: Vec::new(),
             batch_bytes: 0,

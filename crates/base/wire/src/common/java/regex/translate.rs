@@ -266,7 +266,7 @@ impl Translator {
     /// Parses a group name. This is more lenient than Java's ASCII letters and digits.
     fn name(&mut self, end: char) -> Result<String, InvalidRegex> {
         let is_name = |name: &String| !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "_-.".contains(letter));
-        self.reader.until(end).filter(is_name).map_or_else(|| refuse("invalid name of a group"), Ok)
+        self.reader.until(end).filter(is_name).map_or_else(|| refuse("invalid group name"), Ok)
     }
 
     /// Reads what follows a backslash outside brackets.

@@ -71,7 +71,7 @@ fn collect_evidence(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<V
     let (listed, mut aborted, mut facts) = (TxnIndexList::read(dir)?, Vec::new(), Vec::new());
     for (segment, _) in segments {
         if listed.had_more(segment.base_offset(), segment.aborted_count()) {
-            return Err(invalid(segment.path(), "its .txnindex is lost too, so nothing says which transactions were aborted"));
+            return Err(invalid(segment.path(), "the segment's .txnindex is lost too, so aborted transactions cannot be determined"));
         }
         segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
         segment.visit_headers(0, |header, control_batch| {

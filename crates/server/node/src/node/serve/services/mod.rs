@@ -78,7 +78,7 @@ impl RunningServices {
             let security = host.certificates.map(|directory| security(directory, host.properties)).transpose()?;
             let _ =
                 begin.send(ServiceContext { listen, security: security.clone(), properties: service.properties.clone(), ..shared.clone() });
-            let ready = ready.await.context("the services' thread has ended")?.map_err(|problem| anyhow!("{name}: {problem}"))?;
+            let ready = ready.await.context("the service supervisor thread exited")?.map_err(|problem| anyhow!("{name}: {problem}"))?;
             let note = taken.map(|port| format!(" (a free port, because {port} is taken)")).unwrap_or_default();
             self.ready_lines.push(ready.line + &note);
             shared.siblings.insert(name.to_owned(), ready.url);

@@ -96,7 +96,7 @@ fn describe(status: Option<ExitStatus>) -> String {
     match status.map(|status| (status, status.signal())) {
         Some((_, Some(signal))) if signal == Signal::KILL.as_raw() => "it was killed, perhaps because memory was short".to_owned(),
         Some((status, _)) => format!("it has ended with {status}"),
-        None => "it has closed its socket to the node".to_owned(),
+        None => "the service closed its socket to the node".to_owned(),
     }
 }
 
