@@ -8,8 +8,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
-          description: Read its log, and start it again.
+          summary: "{{ $labels.instance }} is not responding."
+          description: Check its log and restart it.
       - alert: KafkaNoActiveController
         expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) != 1
         for: 1m
@@ -29,14 +29,14 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Partitions of {{ $labels.job }} refuse writes with acks=all."
+          summary: "Partitions of {{ $labels.job }} reject writes with acks=all."
           description: kafka-topics --describe --under-min-isr-partitions lists them. Bring their replicas back.
       - alert: KafkaLogDirectoryOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: {severity: critical}
         annotations:
           summary: "A log directory of {{ $labels.instance }} has failed."
-          description: kafka-log-dirs --describe names it. Mend or replace the disk, and restart the node.
+          description: kafka-log-dirs --describe identifies it. Repair or replace the disk, and restart the node.
       - alert: KafkaLogDamaged
         expr: kafka_log_logmanager_damagedlogcount > 0
         for: 5m
@@ -48,8 +48,8 @@ groups:
         expr: kafka_controller_kafkacontroller_metadataerrorcount > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has refused a leader of the quorum, or its controller has failed."
-          description: Its log says why, and what to do.
+          summary: "{{ $labels.instance }} has rejected a quorum leader, or its controller has failed."
+          description: Its log has the cause and the fix.
       - alert: KafkaUncleanElection
         expr: max by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m])) > 0
         labels: {severity: critical}
@@ -61,35 +61,35 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Partitions of {{ $labels.job }} lack replicas."
-          description: Stop no other node. ottla health says which broker is behind.
+          summary: "Partitions of {{ $labels.job }} are under-replicated."
+          description: Do not stop another node. ottla health shows which broker is behind.
       - alert: KafkaBrokerFenced
         expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "A broker of {{ $labels.job }} is fenced."
-          description: Start it, or unregister it if it is gone for good.
+          description: Start it, or unregister it if it was removed permanently.
       - alert: KafkaMetadataStale
         expr: kafka_controller_kafkacontroller_lastappliedrecordlagms > 30000
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has had no metadata for a while."
-          description: Check its way to the controllers, and its clock.
+          summary: "{{ $labels.instance }} has stale metadata."
+          description: Check its connectivity to the controllers, and its clock.
       - alert: KafkaVoterBehind
         expr: max by (job, voter) (kafka_server_raftmetrics_voter_lag) > 100
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Controller {{ $labels.voter }} of {{ $labels.job }} lacks metadata."
-          description: Stop no other controller. kafka-metadata-quorum describe --replication shows all voters.
+          summary: "Controller {{ $labels.voter }} of {{ $labels.job }} is behind on the metadata log."
+          description: Do not stop another controller. kafka-metadata-quorum describe --replication shows all voters.
       - alert: KafkaIsrFlapping
         expr: changes(kafka_server_replicamanager_isrshrinks_total[10m]) > 2
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Followers of {{ $labels.instance }} fall out of sync again and again."
+          summary: "Followers of {{ $labels.instance }} fall out of sync repeatedly."
           description: Look for a slow disk or network at the followers.
       - alert: KafkaRecordsRejected
         # A series begins with its first error, which increase() would miss.
@@ -106,13 +106,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A transaction on {{ $labels.instance }} is open for too long, and holds up readers."
+          summary: "A transaction on {{ $labels.instance }} has been open too long, and blocks read_committed consumers."
           description: kafka-transactions find-hanging lists it.
       - alert: KafkaCertificateExpires
         expr: min by (job, instance) (kafka_server_certificate_expiry_days) < 14
         labels: {severity: warning}
         annotations:
-          summary: "A certificate or a revocation list of {{ $labels.instance }} ends within two weeks."
+          summary: "A certificate or a revocation list of {{ $labels.instance }} expires within two weeks."
           description: The labels of kafka_server_certificate_expiry_days name it. Renew it.
       - alert: KafkaGroupStuck
         expr: >-
@@ -124,7 +124,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Group {{ $labels.consumergroup }} has members, but commits nothing of {{ $labels.topic }}."
+          summary: "Group {{ $labels.consumergroup }} has members, but commits no offsets for {{ $labels.topic }}."
           description: Read the log of its application.
       # More than six commits an hour rule out resets, and checkpoints that are too rare for this rule.
       - alert: KafkaGroupStopped
@@ -163,7 +163,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is more than 80 % busy."
-          description: Give it more processors, or move partitions away.
+          description: Add CPUs, or move partitions to other brokers.
       - alert: KafkaFewFileDescriptors
         expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) kafka_server_raftmetrics_current_epoch
         for: 5m
@@ -177,13 +177,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Consumers of {{ $labels.instance }} wait for records that its bucket does not return."
-          description: ottla health names the object. Bring it or the store back.
+          description: ottla health names the object. Restore the object, or access to the store.
       - alert: KafkaTieredPartitionRefused
         expr: ottla_remote_refused_partitions > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses tiered partitions, because it has no store."
+          summary: "{{ $labels.instance }} cannot serve tiered partitions, because it has no remote storage configured."
           description: Restart it with the settings for tiered storage that the other brokers have.
       - alert: KafkaBucketBehind
         expr: ottla_remote_upload_stalled_seconds > 600 or ottla_remote_failing_partitions > 0 or ottla_remote_unusable > 0
@@ -191,21 +191,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot upload or delete segments, so its disks may fill."
-          description: ottla health gives the cause.
+          description: ottla health reports the cause.
       - alert: KafkaBackupBehind
         expr: ottla_backup_age_seconds - ottla_backup_interval_seconds > 300
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The backup of {{ $labels.instance }} is late, so a restore would lack recent changes."
-          description: ottla health gives the cause.
+          summary: "The backup of {{ $labels.instance }} is overdue, so a restore would lack recent changes."
+          description: ottla health reports the cause.
       - alert: KafkaBalancerInTrouble
         expr: ottla_balancer_state{state=~"blocked|stalled|misconfigured"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The balancer is {{ $labels.state }}, so the cluster may not heal by itself."
-          description: ottla cluster balancer status gives the cause.
+          summary: "The balancer is {{ $labels.state }}, so the cluster may not recover automatically."
+          description: ottla cluster balancer status reports the cause.
   # Give the workers of Kafka Connect a job of their own. docs/connect/running.md has their metrics.
   - name: ottla-connect
     rules:
@@ -214,22 +214,22 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The worker {{ $labels.instance }} does not answer."
-          description: Read its log, and start it again.
+          summary: "The worker {{ $labels.instance }} is not responding."
+          description: Check its log and restart it.
       - alert: KafkaConnectWorkerUnhealthy
         expr: kafka_connect_worker_healthy == 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "The worker {{ $labels.instance }} cannot handle requests."
-          description: Its /health says why.
+          description: Its /health reports the cause.
       - alert: KafkaConnectJavaWorkerDown
         expr: kafka_connect_java_worker_up == 0 or increase(kafka_connect_java_worker_failures_total[15m]) > 2
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Java's worker behind {{ $labels.instance }} does not answer, or ends again and again."
-          description: The connectors from jars may not run. The log of ottla's worker says why.
+          summary: "The Java worker behind {{ $labels.instance }} is not responding, or exits repeatedly."
+          description: The connectors from jars may not run. The log of ottla's worker reports the cause.
       - alert: KafkaConnectConnectorFailed
         expr: >-
           sum without (status) (kafka_connect_connector_status{status="failed"}) > 0
@@ -238,7 +238,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The connector {{ $labels.connector }} has failed."
-          description: ottla connect status has its error.
+          description: ottla connect status shows its error.
       - alert: KafkaConnectTaskFailing
         expr: >-
           sum without (status) (kafka_connect_connector_task_status{status=~"failed|unassigned"}) > 0
@@ -247,8 +247,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Task {{ $labels.task }} of {{ $labels.connector }} has failed, cannot start, or fails again and again."
-          description: ottla connect status has its error.
+          summary: "Task {{ $labels.task }} of {{ $labels.connector }} has failed, cannot start, or fails repeatedly."
+          description: ottla connect status shows its error.
       - alert: KafkaConnectSinkStuck
         expr: >-
           kafka_connect_sink_task_sink_record_lag_max > 0
@@ -258,7 +258,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Task {{ $labels.task }} of {{ $labels.connector }} has records to write, but commits none."
-          description: ottla connect status has its last error. A sink of objects commits only when it rotates them.
+          description: ottla connect status shows its last error. An object storage sink commits only when it rotates its objects.
       - alert: KafkaConnectSourceStuck
         expr: >-
           kafka_connect_source_task_source_record_active_count > 0
@@ -267,20 +267,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Task {{ $labels.task }} of {{ $labels.connector }} has records that do not reach the brokers."
-          description: ottla connect status has its last error. Check the brokers, and the schema registry if it uses one.
+          description: ottla connect status shows its last error. Check the brokers, and the schema registry if it uses one.
       - alert: KafkaConnectPartitionsHeld
         expr: kafka_connect_source_task_held_partition_count > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Task {{ $labels.task }} of {{ $labels.connector }} holds back partitions whose records the brokers refuse."
+          summary: "Task {{ $labels.task }} of {{ $labels.connector }} holds back partitions whose records the brokers reject."
           description: Its last error, which is also in the log, names the topic and the cause.
       - alert: KafkaConnectDataDiffers
         expr: sum without (table, column, kind) (kafka_connect_connector_discrepancies) > 0
         labels: {severity: warning}
         annotations:
           summary: "The connector {{ $labels.connector }} has changed or missed data."
-          description: ottla connect ledger has the cure for each entry.
+          description: ottla connect ledger shows the fix for each entry.
   # MirrorMaker, from its metrics.listener, and its connectors in a worker of Connect.
   - name: ottla-mirror
     rules:
@@ -289,8 +289,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "MirrorMaker {{ $labels.instance }} does not answer."
-          description: Read its log, and start it again.
+          summary: "MirrorMaker {{ $labels.instance }} is not responding."
+          description: Check its log and restart it.
       - alert: KafkaMirrorFlowStopped
         expr: kafka_connect_mirror_flow_healthy == 0
         for: 2m
@@ -303,8 +303,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The copy {{ $labels.topic }} is more than five minutes behind its source."
-          description: Read the log of MirrorMaker. If it has no error, raise tasks.max.
+          summary: "The mirrored topic {{ $labels.topic }} is more than five minutes behind its source."
+          description: Check the MirrorMaker log. If it has no error, raise tasks.max.
       - alert: KafkaMirrorLostRecords
         expr: >-
           kafka_connect_mirror_mirrorsourceconnector_lost_offsets > 0
@@ -313,14 +313,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The source of {{ $labels.topic }} has deleted records before they were copied."
-          description: The log of MirrorMaker names the offsets. Raise the retention in the source.
+          description: The MirrorMaker log lists the offsets. Raise the retention in the source.
       - alert: KafkaMirrorTopicNotCopied
         expr: kafka_connect_mirror_mirrorsourceconnector_uncopied_topics > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.connector }} of {{ $labels.job }} leaves out topics or partitions."
-          description: The log of MirrorMaker names them, with the cause.
+          summary: "{{ $labels.connector }} of {{ $labels.job }} is not mirroring some topics or partitions."
+          description: The MirrorMaker log lists them, with the cause.
       - alert: KafkaMirrorGroupBehind
         expr: >-
           kafka_connect_mirror_mirrorcheckpointconnector_staleness_ms > 900000
@@ -329,4 +329,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} lacks current offsets in the target, so it cannot fail over."
-          description: Read the log of MirrorMaker. Without an error there, the group is behind all offset syncs.
+          description: Check the MirrorMaker log. Without an error there, the group is behind all offset syncs.

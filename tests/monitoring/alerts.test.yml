@@ -27,8 +27,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "k", instance: "a"}
             exp_annotations:
-              summary: a does not answer.
-              description: Read its log, and start it again.
+              summary: a is not responding.
+              description: Check its log and restart it.
   - interval: 1m
     input_series:
       - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="k",instance="a"}', values: 0x60}
@@ -63,7 +63,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "k"}
             exp_annotations:
-              summary: Partitions of k refuse writes with acks=all.
+              summary: Partitions of k reject writes with acks=all.
               description: kafka-topics --describe --under-min-isr-partitions lists them. Bring their replicas back.
   - interval: 1m
     input_series:
@@ -76,7 +76,7 @@ tests:
           - exp_labels: {severity: critical, job: "k", instance: "a"}
             exp_annotations:
               summary: A log directory of a has failed.
-              description: kafka-log-dirs --describe names it. Mend or replace the disk, and restart the node.
+              description: kafka-log-dirs --describe identifies it. Repair or replace the disk, and restart the node.
   - interval: 1m
     input_series:
       - {series: 'kafka_log_logmanager_damagedlogcount{job="k",instance="a"}', values: 1x60}
@@ -99,8 +99,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "k", instance: "a"}
             exp_annotations:
-              summary: a has refused a leader of the quorum, or its controller has failed.
-              description: Its log says why, and what to do.
+              summary: a has rejected a quorum leader, or its controller has failed.
+              description: Its log has the cause and the fix.
   - interval: 1m
     input_series:
       - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="k",instance="a"}', values: 0x25 1x30}
@@ -123,8 +123,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "k"}
             exp_annotations:
-              summary: Partitions of k lack replicas.
-              description: Stop no other node. ottla health says which broker is behind.
+              summary: Partitions of k are under-replicated.
+              description: Do not stop another node. ottla health shows which broker is behind.
   - interval: 1m
     input_series:
       - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="k",instance="a"}', values: 1x60}
@@ -136,7 +136,7 @@ tests:
           - exp_labels: {severity: warning, job: "k"}
             exp_annotations:
               summary: A broker of k is fenced.
-              description: Start it, or unregister it if it is gone for good.
+              description: Start it, or unregister it if it was removed permanently.
   - interval: 1m
     input_series:
       - {series: 'kafka_controller_kafkacontroller_lastappliedrecordlagms{job="k",instance="a"}', values: 0+60000x60}
@@ -147,8 +147,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "k", instance: "a"}
             exp_annotations:
-              summary: a has had no metadata for a while.
-              description: Check its way to the controllers, and its clock.
+              summary: a has stale metadata.
+              description: Check its connectivity to the controllers, and its clock.
   - interval: 1m
     input_series:
       - {series: 'kafka_server_raftmetrics_voter_lag{job="k",instance="a",voter="2"}', values: 0+120x60}
@@ -159,8 +159,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "k", voter: "2"}
             exp_annotations:
-              summary: Controller 2 of k lacks metadata.
-              description: Stop no other controller. kafka-metadata-quorum describe --replication shows all voters.
+              summary: Controller 2 of k is behind on the metadata log.
+              description: Do not stop another controller. kafka-metadata-quorum describe --replication shows all voters.
   - interval: 1m
     input_series:
       - {series: 'kafka_server_replicamanager_isrshrinks_total{job="k",instance="a"}', values: 0+1x60}
@@ -171,7 +171,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "k", instance: "a"}
             exp_annotations:
-              summary: Followers of a fall out of sync again and again.
+              summary: Followers of a fall out of sync repeatedly.
               description: Look for a slow disk or network at the followers.
   - interval: 1m
     input_series:
@@ -183,7 +183,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "k", instance: "a"}
             exp_annotations:
-              summary: A transaction on a is open for too long, and holds up readers.
+              summary: A transaction on a has been open too long, and blocks read_committed consumers.
               description: kafka-transactions find-hanging lists it.
   - interval: 1m
     input_series:
@@ -195,7 +195,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "k", instance: "a"}
             exp_annotations:
-              summary: A certificate or a revocation list of a ends within two weeks.
+              summary: A certificate or a revocation list of a expires within two weeks.
               description: The labels of kafka_server_certificate_expiry_days name it. Renew it.
   - interval: 1m
     input_series:
@@ -211,7 +211,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "k", instance: "a", consumergroup: "g", topic: "t"}
             exp_annotations:
-              summary: Group g has members, but commits nothing of t.
+              summary: Group g has members, but commits no offsets for t.
               description: Read the log of its application.
   - interval: 1m
     input_series:
@@ -232,7 +232,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "k", consumergroup: "g", topic: "t"}
             exp_annotations:
-              summary: Group g has members, but commits nothing of t.
+              summary: Group g has members, but commits no offsets for t.
               description: Read the log of its application.
   - interval: 1m
     input_series:
@@ -297,7 +297,7 @@ tests:
           - exp_labels: {severity: warning, job: "k", instance: "a"}
             exp_annotations:
               summary: a is more than 80 % busy.
-              description: Give it more processors, or move partitions away.
+              description: Add CPUs, or move partitions to other brokers.
   - interval: 1m
     input_series:
       - {series: 'process_open_fds{job="k",instance="a"}', values: 900x60}
@@ -326,8 +326,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "k", instance: "a"}
             exp_annotations:
-              summary: The worker a does not answer.
-              description: Read its log, and start it again.
+              summary: The worker a is not responding.
+              description: Check its log and restart it.
   - interval: 1m
     input_series:
       - {series: 'kafka_connect_worker_healthy{job="k",instance="a"}', values: 0x60}
@@ -339,7 +339,7 @@ tests:
           - exp_labels: {severity: critical, job: "k", instance: "a"}
             exp_annotations:
               summary: The worker a cannot handle requests.
-              description: Its /health says why.
+              description: Its /health reports the cause.
   - interval: 1m
     input_series:
       - {series: 'kafka_connect_java_worker_up{job="k",instance="a"}', values: 0x60}
@@ -356,26 +356,26 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "k", instance: "a"}
             exp_annotations:
-              summary: Java's worker behind a does not answer, or ends again and again.
-              description: The connectors from jars may not run. The log of ottla's worker says why.
+              summary: The Java worker behind a is not responding, or exits repeatedly.
+              description: The connectors from jars may not run. The log of ottla's worker reports the cause.
           - exp_labels: {severity: critical, job: "k", instance: "b"}
             exp_annotations:
-              summary: Java's worker behind b does not answer, or ends again and again.
-              description: The connectors from jars may not run. The log of ottla's worker says why.
+              summary: The Java worker behind b is not responding, or exits repeatedly.
+              description: The connectors from jars may not run. The log of ottla's worker reports the cause.
       - alertname: KafkaConnectConnectorFailed
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: critical, job: "k", instance: "b", connector: "c"}
             exp_annotations:
               summary: The connector c has failed.
-              description: ottla connect status has its error.
+              description: ottla connect status shows its error.
       - alertname: KafkaConnectTaskFailing
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: critical, job: "k", instance: "b", connector: "c", task: "0"}
             exp_annotations:
-              summary: Task 0 of c has failed, cannot start, or fails again and again.
-              description: ottla connect status has its error.
+              summary: Task 0 of c has failed, cannot start, or fails repeatedly.
+              description: ottla connect status shows its error.
   - interval: 1m
     input_series:
       - {series: 'kafka_connect_connector_status{job="k",instance="a",connector="c",status="failed"}', values: 1x60}
@@ -387,7 +387,7 @@ tests:
           - exp_labels: {severity: critical, job: "k", instance: "a", connector: "c"}
             exp_annotations:
               summary: The connector c has failed.
-              description: ottla connect status has its error.
+              description: ottla connect status shows its error.
   - interval: 1m
     input_series:
       - {series: 'kafka_connect_connector_task_status{job="k",instance="a",connector="c",task="0",status="failed"}', values: 1x60}
@@ -400,12 +400,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "k", instance: "a", connector: "c", task: "0"}
             exp_annotations:
-              summary: Task 0 of c has failed, cannot start, or fails again and again.
-              description: ottla connect status has its error.
+              summary: Task 0 of c has failed, cannot start, or fails repeatedly.
+              description: ottla connect status shows its error.
           - exp_labels: {severity: critical, job: "k", instance: "a", connector: "c", task: "1"}
             exp_annotations:
-              summary: Task 1 of c has failed, cannot start, or fails again and again.
-              description: ottla connect status has its error.
+              summary: Task 1 of c has failed, cannot start, or fails repeatedly.
+              description: ottla connect status shows its error.
   - interval: 1m
     input_series:
       - {series: 'kafka_connect_sink_task_sink_record_lag_max{job="k",instance="a",connector="c",task="0"}', values: 5x60}
@@ -427,7 +427,7 @@ tests:
           - exp_labels: {severity: warning, job: "k", instance: "a", connector: "c", task: "0"}
             exp_annotations:
               summary: Task 0 of c has records to write, but commits none.
-              description: ottla connect status has its last error. A sink of objects commits only when it rotates them.
+              description: ottla connect status shows its last error. An object storage sink commits only when it rotates its objects.
   - interval: 1m
     input_series:
       - {series: 'kafka_connect_source_task_source_record_active_count{job="k",instance="a",connector="c",task="0"}', values: 5x60}
@@ -441,7 +441,7 @@ tests:
           - exp_labels: {severity: warning, job: "k", instance: "a", connector: "c", task: "0"}
             exp_annotations:
               summary: Task 0 of c has records that do not reach the brokers.
-              description: ottla connect status has its last error. Check the brokers, and the schema registry if it uses one.
+              description: ottla connect status shows its last error. Check the brokers, and the schema registry if it uses one.
   - interval: 1m
     input_series:
       - {series: 'kafka_connect_source_task_held_partition_count{job="k",instance="a",connector="c",task="0"}', values: 1x60}
@@ -452,7 +452,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "k", instance: "a", connector: "c", task: "0"}
             exp_annotations:
-              summary: Task 0 of c holds back partitions whose records the brokers refuse.
+              summary: Task 0 of c holds back partitions whose records the brokers reject.
               description: Its last error, which is also in the log, names the topic and the cause.
   - interval: 1m
     input_series:
@@ -464,7 +464,7 @@ tests:
           - exp_labels: {severity: warning, job: "k", instance: "a", connector: "c"}
             exp_annotations:
               summary: The connector c has changed or missed data.
-              description: ottla connect ledger has the cure for each entry.
+              description: ottla connect ledger shows the fix for each entry.
   - interval: 1m
     input_series:
       - {series: 'up{job="k",instance="a"}', values: 0x60}
@@ -477,8 +477,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "k", instance: "a"}
             exp_annotations:
-              summary: MirrorMaker a does not answer.
-              description: Read its log, and start it again.
+              summary: MirrorMaker a is not responding.
+              description: Check its log and restart it.
   - interval: 1m
     input_series:
       - {series: 'kafka_connect_mirror_flow_healthy{job="k",instance="a",flow="A->B"}', values: 0x60}
@@ -501,8 +501,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "k", topic: "A.t"}
             exp_annotations:
-              summary: The copy A.t is more than five minutes behind its source.
-              description: Read the log of MirrorMaker. If it has no error, raise tasks.max.
+              summary: The mirrored topic A.t is more than five minutes behind its source.
+              description: Check the MirrorMaker log. If it has no error, raise tasks.max.
   - interval: 1m
     input_series:
       - {series: 'kafka_connect_mirror_mirrorsourceconnector_lost_offsets{job="k",topic="A.t"}', values: _x80 3x40}
@@ -515,7 +515,7 @@ tests:
           - exp_labels: {severity: critical, job: "k", topic: "A.t"}
             exp_annotations:
               summary: The source of A.t has deleted records before they were copied.
-              description: The log of MirrorMaker names the offsets. Raise the retention in the source.
+              description: The MirrorMaker log lists the offsets. Raise the retention in the source.
   - interval: 1m
     input_series:
       - {series: 'kafka_connect_mirror_mirrorsourceconnector_uncopied_topics{job="k",connector="m"}', values: 1x60}
@@ -526,8 +526,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "k", connector: "m"}
             exp_annotations:
-              summary: m of k leaves out topics or partitions.
-              description: The log of MirrorMaker names them, with the cause.
+              summary: m of k is not mirroring some topics or partitions.
+              description: The MirrorMaker log lists them, with the cause.
   - interval: 1m
     input_series:
       - {series: 'kafka_connect_mirror_mirrorcheckpointconnector_staleness_ms{job="k",group="g"}', values: 0+60000x60}
@@ -541,11 +541,11 @@ tests:
           - exp_labels: {severity: warning, job: "k", group: "g"}
             exp_annotations:
               summary: Group g lacks current offsets in the target, so it cannot fail over.
-              description: Read the log of MirrorMaker. Without an error there, the group is behind all offset syncs.
+              description: Check the MirrorMaker log. Without an error there, the group is behind all offset syncs.
           - exp_labels: {severity: warning, job: "k", group: "h"}
             exp_annotations:
               summary: Group h lacks current offsets in the target, so it cannot fail over.
-              description: Read the log of MirrorMaker. Without an error there, the group is behind all offset syncs.
+              description: Check the MirrorMaker log. Without an error there, the group is behind all offset syncs.
   - interval: 1m
     input_series:
       - {series: 'ottla_remote_unreadable_partitions{job="k",instance="a"}', values: 1x60}
@@ -557,7 +557,7 @@ tests:
           - exp_labels: {severity: critical, job: "k", instance: "a"}
             exp_annotations:
               summary: Consumers of a wait for records that its bucket does not return.
-              description: ottla health names the object. Bring it or the store back.
+              description: ottla health names the object. Restore the object, or access to the store.
   - interval: 1m
     input_series:
       - {series: 'ottla_remote_refused_partitions{job="k",instance="a"}', values: 1x60}
@@ -568,7 +568,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: "k", instance: "a"}
             exp_annotations:
-              summary: a refuses tiered partitions, because it has no store.
+              summary: a cannot serve tiered partitions, because it has no remote storage configured.
               description: Restart it with the settings for tiered storage that the other brokers have.
   - interval: 1m
     input_series:
@@ -581,7 +581,7 @@ tests:
           - exp_labels: {severity: warning, job: "k", instance: "a"}
             exp_annotations:
               summary: a cannot upload or delete segments, so its disks may fill.
-              description: ottla health gives the cause.
+              description: ottla health reports the cause.
   - interval: 1m
     input_series:
       - {series: 'ottla_backup_age_seconds{job="k",instance="a"}', values: 900x60}
@@ -594,8 +594,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "k", instance: "a"}
             exp_annotations:
-              summary: The backup of a is late, so a restore would lack recent changes.
-              description: ottla health gives the cause.
+              summary: The backup of a is overdue, so a restore would lack recent changes.
+              description: ottla health reports the cause.
   - interval: 1m
     input_series:
       - {series: 'ottla_balancer_state{job="k",instance="a",state="blocked"}', values: 1x60}
@@ -607,5 +607,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: "k", instance: "a", state: "blocked"}
             exp_annotations:
-              summary: The balancer is blocked, so the cluster may not heal by itself.
-              description: ottla cluster balancer status gives the cause.
+              summary: The balancer is blocked, so the cluster may not recover automatically.
+              description: ottla cluster balancer status reports the cause.
